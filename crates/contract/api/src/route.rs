@@ -316,6 +316,8 @@ ops! {
     SweepResults,
     /// `POST /sweeps/{id}/cancel`
     SweepCancel,
+    /// `POST /sweeps/{id}/finish`
+    SweepFinish,
     /// `POST /sweeps/{id}/pause`
     SweepPause,
     /// `POST /sweeps/{id}/resume`

@@ -339,6 +339,13 @@ pub const ROUTES: &[Route] = &[
     )
     .answers(json::<SweepView>()),
     post(
+        Op::SweepFinish,
+        "/api/v1/sweeps/{id}/finish",
+        Noun::Sweeps,
+        "end its beams now, with what they have reached, and run its aggregate",
+    )
+    .answers(json::<SweepView>()),
+    post(
         Op::SweepPause,
         "/api/v1/sweeps/{id}/pause",
         Noun::Sweeps,

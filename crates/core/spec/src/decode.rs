@@ -4,6 +4,7 @@ mod common;
 mod files;
 mod job;
 mod sandbox;
+mod spaced;
 mod sweep;
 mod volumes;
 

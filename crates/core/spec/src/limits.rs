@@ -61,7 +61,7 @@ pub const CPU_MAX: MilliCpu = MilliCpu(4_096_000);
 /// Most points of a sweep.
 pub const POINTS_MAX: u32 = 1_000_000;
 /// Most parameters of a search space.
-pub const PARAMETERS_MAX: usize = 64;
+pub const PARAMETERS_MAX: usize = 256;
 /// Most values of one choice.
 pub const CHOICES_MAX: usize = 10_000;
 /// Most runners of a sweep.

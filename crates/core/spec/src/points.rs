@@ -115,7 +115,8 @@ pub(crate) fn value_of(text: &str) -> Value {
 /// The same, with the text where a number is written in another way than JSON has it.
 pub(crate) fn picked_of(text: &str) -> Picked {
     let value = value_of(text);
-    let canonical = value.is_number().then(|| value.to_string());
+    let has_numbers = value.is_number() || value.is_array();
+    let canonical = has_numbers.then(|| value.to_string());
     let written = canonical
         .filter(|number| number != text)
         .map(|_| text.to_owned());

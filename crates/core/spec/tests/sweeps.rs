@@ -393,3 +393,29 @@ fn results_are_rows_whose_numbers_are_as_they_were_written() {
         r#"{"index":1,"runner":"main","point":{"version":3.10,"kind":"a, \"b\""},"status":"failed","result":null,"reason":"out_of_memory"}"#
     );
 }
+
+#[test]
+fn values_by_a_rule_are_a_list_of_them() {
+    let points = |space: &str| {
+        let text = format!("sweep: a\ncommand: [x]\nspace: {{p: {space}}}\n");
+        let document = parse_file("a.yaml", text.as_bytes()).unwrap();
+        let sweep = document.resolve(Default::default()).unwrap().spec;
+        let sweep = sweep.sweep().unwrap().clone();
+        let points = (0..sweep.point_count()).filter_map(|i| sweep.point_text(i));
+        points.collect::<Vec<_>>().join(" ")
+    };
+    let of = |values: &str| {
+        let each = values.split(' ').map(|v| format!("{{\"p\":{v}}}"));
+        each.collect::<Vec<_>>().join(" ")
+    };
+    for (space, values) in [
+        ("7", "7"),
+        ("sgd", "\"sgd\""),
+        ("{log_range: [1, 1024], steps: 6}", "1 4 16 64 256 1024"),
+        ("{log_range: [1, 3], steps: 9}", "1 2 3"),
+        ("{uniform: [0, 0.5], step: 0.1}", "0.0 0.1 0.2 0.3 0.4 0.5"),
+        ("[null, [1, 2.50]]", "null [1,2.50]"),
+    ] {
+        assert_eq!(points(space), of(values), "{space}");
+    }
+}

@@ -168,6 +168,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::SubmitJob(s) => (Subject::Job(s.id), Some(s.spec.namespace.clone())),
         Command::CancelJob { id }
         | Command::CancelTasks { id, .. }
+        | Command::FinishSweep { id }
         | Command::PauseJob { id }
         | Command::ResumeJob { id }
         | Command::RetryJob { id }

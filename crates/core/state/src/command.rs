@@ -107,6 +107,11 @@ pub enum Command {
         /// Their numbers.
         tasks: Vec<u32>,
     },
+    /// Ends the beams of a sweep that are not over, and goes on with its aggregate.
+    FinishSweep {
+        /// The sweep.
+        id: JobId,
+    },
     /// Places nothing more of a job.
     PauseJob {
         /// The job.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use prism_spec::JobSpec;
 use prism_types::{JobState, Name, NodeId, Resources, TaskState};
 
+use crate::decide::FINISHED;
 use crate::{Job, State, Usage};
 
 impl State {
@@ -101,7 +102,9 @@ impl State {
             return fail("it is over exactly when all its tasks are: does not hold");
         }
         let completed = counts.of(TaskState::Completed) == job.record.tasks;
-        if (job.record.state == JobState::Completed) != completed {
+        // A sweep that was told to finish has beams that were not begun.
+        let finished = job.record.message.starts_with(FINISHED) && !completed;
+        if (job.record.state == JobState::Completed) != completed && !finished {
             return fail("it completed exactly when all its tasks did: does not hold");
         }
         if over != job.record.finished.is_some() {

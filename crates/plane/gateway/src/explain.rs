@@ -17,7 +17,7 @@ use crate::app::App;
 use crate::ask::Ask;
 use crate::desk::now;
 use crate::refuse::{Answered, Refusal};
-use crate::{answer, history, tasks};
+use crate::{answer, history, jobs, tasks};
 
 const HOUR: Millis = Millis(3_600_000);
 /// The newest jobs that are looked at for how a node does.
@@ -34,9 +34,10 @@ enum Subject {
 type Named = (Subject, String, Option<Reason>);
 
 fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection> {
-    let task = text
-        .rsplit_once('.')
-        .and_then(|(job, index)| Some((state.find_job(job, sight).ok()?, index.parse().ok()?)));
+    let task = text.rsplit_once('.').and_then(|(job, task)| {
+        let job = state.find_job(job, sight).ok()?;
+        Some((job, jobs::task_of(job.spec(), task)?))
+    });
     if let Some((job, index)) = task
         && let Some(view) = state.task(job.id(), index)
     {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JobKind, JobView, Op, TaskCounts};
-use prism_spec::Work;
+use prism_spec::{JobSpec, TaskSpec, Work};
 use prism_state::{Command, Counts, Job, Sight, State};
 use prism_types::{JobId, JobState, TaskState};
 
@@ -182,11 +182,20 @@ pub(crate) async fn change(app: &Arc<App>, ask: &Ask, sweep: bool) -> Answered<J
         .control
         .read(|s| find(s, text, &sight, sweep).map(Job::id))
         .await?;
-    let tasks = ask.query.text("tasks").map(numbers).transpose()?;
+    let tasks = match ask.query.text("tasks") {
+        Some(text) => {
+            let spec = app
+                .control
+                .read(|s| s.job(id).map(|job| job.spec().clone()));
+            Some(numbers(text, spec.await.as_deref())?)
+        }
+        None => None,
+    };
     let command = match (ask.route.op, tasks) {
         (Op::JobRetry, Some(tasks)) => Command::RetryTasks { id, tasks },
         (Op::JobRetry, None) => Command::RetryJob { id },
         (Op::JobCancel, Some(tasks)) => Command::CancelTasks { id, tasks },
+        (Op::SweepFinish, _) => Command::FinishSweep { id },
         (Op::JobPause | Op::SweepPause, _) => Command::PauseJob { id },
         (Op::JobResume | Op::SweepResume, _) => Command::ResumeJob { id },
         _ => Command::CancelJob { id },
@@ -198,16 +207,33 @@ pub(crate) async fn change(app: &Arc<App>, ask: &Ask, sweep: bool) -> Answered<J
 /// Most tasks that are named in one request.
 const NAMED: usize = 100_000;
 
-/// Numbers of tasks as they are listed: `2,5,7-9`.
-fn numbers(text: &str) -> Answered<Vec<u32>> {
+/// The number of the task that a text names: by its name, which may be a number too, or by that.
+pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
+    let named = match &spec.work {
+        Work::List { tasks } => {
+            let is_it = |task: &TaskSpec| task.name.as_ref().is_some_and(|n| n.as_str() == text);
+            tasks.iter().position(is_it)
+        }
+        _ => None,
+    };
+    let number = || text.parse().ok();
+    named.map_or_else(number, |index| u32::try_from(index).ok())
+}
+
+/// Tasks as they are listed: `2,5,7-9`, or by their names.
+fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
     let wrong = |part: &str| {
         Refusal::invalid(format!(
-            "tasks: expected numbers and ranges such as 2,5,7-9, found {part:?}"
+            "tasks: expected names, numbers and ranges such as 2,5,7-9, found {part:?}"
         ))
         .detail("field", "tasks")
     };
     let mut all = Vec::new();
     for part in text.split(',').map(str::trim) {
+        if let Some(index) = spec.and_then(|spec| task_of(spec, part)) {
+            all.push(index);
+            continue;
+        }
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         let number = |text: &str| text.trim().parse::<u32>().map_err(|_| wrong(part));
         let (first, last) = (number(first)?, number(last)?);

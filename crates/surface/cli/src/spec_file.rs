@@ -51,7 +51,7 @@ pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
 /// As [`document`], and when a file that it names is missing, too large or elsewhere.
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
-    resolve(document, &directory, false).map_err(|e| match e {
+    resolve(document, (&directory, &directory), false).map_err(|e| match e {
         Unresolved::Spec(e) => Failure::invalid(e),
         Unresolved::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })
@@ -63,7 +63,8 @@ pub fn submission(path: &Path) -> Result<Submission, Failure> {
 /// When it is wrong.
 pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, Failure> {
     let document = parse("command line", json.to_string().as_bytes())?;
-    resolve(document, directory, true).map_err(|e| match e {
+    // Who types a folder means the one that is seen from here, wherever the script lies.
+    resolve(document, (directory, Path::new(".")), true).map_err(|e| match e {
         Unresolved::Spec(e) | Unresolved::File(e) => Failure::invalid(e),
     })
 }
@@ -87,7 +88,7 @@ fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
 /// `follows` takes links to wherever they lead: who typed their names means that. A job file may be somebody else's.
 fn resolve(
     mut document: Document,
-    directory: &Path,
+    (directory, volumes): (&Path, &Path),
     follows: bool,
 ) -> Result<Submission, Unresolved> {
     if let Document::Sandbox(_) = document {
@@ -124,7 +125,7 @@ fn resolve(
     let mut submission = document
         .resolve(contents)
         .map_err(|e| Unresolved::Spec(e.to_string()))?;
-    volumes::locate(&mut submission, directory).map_err(Unresolved::File)?;
+    volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
     // Build tools go by the times of a project. What was written in the document itself is as new as the newest file.
     if let Some(newest) = times.values().max().copied().filter(|_| has_folder) {
         let files = submission.spec.files.iter();

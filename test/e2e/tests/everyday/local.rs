@@ -222,3 +222,26 @@ fn what_an_interrupted_run_leaves_can_be_removed_as_any_folder() {
         .expect("find runs");
     assert_eq!(String::from_utf8_lossy(&removed.stdout), "");
 }
+
+#[test]
+fn a_script_from_elsewhere_writes_where_one_stands() {
+    let place = Place::new();
+    let tool = place.write("tools/fit.sh", "echo slope > results/fit.txt\n");
+    std::fs::create_dir_all(place.work().join("results")).expect("a folder");
+    place.ctl(&["run", "--volume", "results", &tool]).expect(0);
+    let fit = std::fs::read_to_string(place.work().join("results/fit.txt"));
+    assert_eq!(fit.expect("a file"), "slope\n");
+}
+
+/// More than a log keeps.
+#[test]
+fn a_long_table_is_whole_also_where_it_could_be_tried_again() {
+    let place = Place::new();
+    let file = place.write("export.sh", "seq 3000000\n");
+    let printed = place
+        .ctl(&["run", "--retries", "2", &file])
+        .expect(0)
+        .stdout;
+    assert_eq!(printed.lines().count(), 3_000_000);
+    assert!(printed.starts_with("1\n2\n") && printed.ends_with("\n3000000\n"));
+}

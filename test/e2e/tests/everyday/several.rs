@@ -94,3 +94,76 @@ fn a_key_is_good_for_the_same_project_checked_out_anew() {
     assert_eq!(server.finished(first.trim())["status"], "COMPLETED");
     assert_eq!(submit("two", 60), first);
 }
+
+#[test]
+fn a_task_is_meant_by_its_name_before_its_number() {
+    let server = Server::start();
+    let text = format!(
+        "job: sales\ntasks:\n  - {{name: '02', command: echo of 02}}\n  - {{name: '00', command: echo of 00; exit 1}}\n{SMALL}"
+    );
+    let file = server.place.write("sales.yaml", text);
+    server.ctl(&["job", "submit", &file, "--wait"]).expect(3);
+    for task in ["02", "00"] {
+        let printed = server.ctl(&["job", "logs", "sales", "--task", task]);
+        assert_eq!(printed.expect(0).stdout, format!("of {task}\n"));
+    }
+    let said = server.ctl(&["explain", "sales.00"]).expect(0).stdout;
+    assert!(said.contains("FAILED"), "{said}");
+    let again = ["job", "retry", "sales", "--task", "00"];
+    server.ctl(&again).expect(0);
+}
+
+#[test]
+fn a_table_has_its_columns_and_texts_whatever_became_of_the_tasks() {
+    let server = Server::start();
+    let line = "printf '{\"text\": \"\u{200c}a\\\\r\\\\nb\"}\\n'";
+    let job = begun(&server, "good", line);
+    server.ctl(&["job", "wait", &job]).expect(0);
+    let csv = |more: &[&str]| {
+        let args = [&["job", "results", "good", "-o", "csv"], more].concat();
+        server.ctl(&args).expect(0).stdout
+    };
+    let (all, failed) = (csv(&[]), csv(&["--state", "FAILED"]));
+    let header = "index,status,attempt,node,reason,message,exit_code,signal,started,wall_ms,cpu_us,memory_peak";
+    assert!(all.starts_with(&format!("{header},result.text\n")), "{all}");
+    assert_eq!(failed, format!("{header}\n"));
+    assert!(all.ends_with("\"\u{200c}a\r\nb\"\n"), "{all:?}");
+}
+
+#[test]
+fn a_report_of_the_group_itself_runs_after_a_bad_night() {
+    let server = Server::start();
+    let submit = |text: &str, ends: i32| {
+        let file = server.place.write("night.yaml", format!("{text}\n{SMALL}"));
+        server.ctl(&["job", "submit", &file, "--wait"]).expect(ends);
+    };
+    for end in [0, 1, 0, 0] {
+        submit(
+            &format!("job: load\ngroup: nightly\ncommand: exit {end}"),
+            end,
+        );
+        let report = "job: report\ngroup: nightly\nafter: [nightly]\ncommand: echo done";
+        submit(report, end);
+    }
+}
+
+#[test]
+fn what_ran_after_the_end_of_another_waits_for_it_again() {
+    let server = Server::start();
+    let tests = "[ $PRISM_TASK_ATTEMPT -gt 1 ] || exit 1; sleep 3";
+    let tests = begun(&server, "tests", tests);
+    let small = ["--name", "report", "--cpu", "100m", "--memory", "32Mi"];
+    let after = ["--after", "any:tests", "--", "false"];
+    let args = [&["job", "submit"], &small[..], &after].concat();
+    let report = server.ctl(&args).expect(0).stdout;
+    server
+        .ctl(&["job", "wait", &tests, report.trim()])
+        .expect(1);
+    server
+        .ctl(&["job", "retry", &tests, report.trim()])
+        .expect(0);
+    assert_eq!(server.finished(report.trim())["status"], "FAILED");
+    assert_eq!(server.finished(&tests)["status"], "COMPLETED");
+    let ended = |id: &str| server.finished(id)["finished"].as_u64().expect("a time");
+    assert!(ended(report.trim()) >= ended(&tests));
+}

@@ -3,7 +3,7 @@
 use prism_types::Millis;
 
 use super::common::is_identifier;
-use super::{common, files};
+use super::{common, files, spaced};
 use crate::cursor::Cursor;
 use crate::draft::{Draft, Program, SweepDraft, WorkDraft};
 use crate::error::{SpecError, quoted};
@@ -47,7 +47,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
     top.only("a table with sweep: at its top", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let space = match top.get("space") {
-        Some(c) => space(&c)?,
+        Some(c) => space(&c, is_random(top))?,
         None => Vec::new(),
     };
     let objective = top.get("objective").map(|c| objective(&c)).transpose()?;
@@ -158,7 +158,13 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
     })
 }
 
-fn space(table: &Cursor<'_>) -> Result<Vec<(String, Dimension)>, SpecError> {
+/// Whether points are drawn, so that a parameter needs no steps.
+fn is_random(top: &Cursor<'_>) -> bool {
+    let search = top.get("search");
+    search.is_some_and(|search| search.is_table() && search.get("random").is_some())
+}
+
+fn space(table: &Cursor<'_>, drawn: bool) -> Result<Vec<(String, Dimension)>, SpecError> {
     let entries = table.entries("a table of parameters")?;
     if entries.len() > limits::PARAMETERS_MAX {
         let most = limits::PARAMETERS_MAX;
@@ -182,21 +188,38 @@ fn space(table: &Cursor<'_>) -> Result<Vec<(String, Dimension)>, SpecError> {
                 other.to_ascii_uppercase()
             )));
         }
-        space.push((entry.key.to_string(), dimension(&c)?));
+        space.push((entry.key.to_string(), dimension(&c, drawn)?));
     }
     Ok(space)
 }
 
-const FORMS: &str = "a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {uniform: [low, high]} and {log_uniform: [low, high]}";
+const FORMS: &str = "a value, a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {log_range: [from, to]}, {uniform: [low, high]} and {log_uniform: [low, high]}";
 
-fn dimension(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
+fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
     if c.is_list() {
         return choice(c);
     }
+    if !c.is_table() {
+        return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
+    }
     c.only(
         FORMS,
-        &["choice", "range", "uniform", "log_uniform", "steps"],
+        &[
+            "choice",
+            "range",
+            "log_range",
+            "uniform",
+            "log_uniform",
+            "steps",
+            "step",
+        ],
     )?;
+    if let Some(form) = c.get("log_range") {
+        return spaced::log_range(c, &form, drawn);
+    }
+    if let Some(step) = c.get("step") {
+        return spaced::by_step(c, &step);
+    }
     let steps = c.get("steps");
     let steps_count = steps.map(|s| s.count(1, limits::POINTS_MAX)).transpose()?;
     let forms = ["choice", "range", "uniform", "log_uniform"].map(|form| c.get(form));
@@ -240,9 +263,9 @@ fn choice(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
 
 fn written(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a number", 4_096)?;
-    match serde_json::from_str::<serde_json::Number>(text) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err(c.error("expected a number")),
+    match serde_json::from_str::<serde_json::Value>(text) {
+        Ok(value) if value.is_number() || value.is_array() => Ok(text.to_owned()),
+        _ => Err(c.error("expected a number, or a list")),
     }
 }
 

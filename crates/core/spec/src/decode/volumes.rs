@@ -86,7 +86,12 @@ fn place(at: &str) -> Result<String, String> {
     let bad = parts.iter().any(|part| *part == ".." || part.len() > 255)
         || at.chars().any(|c| c.is_control() || c == ':')
         || at.len() > limits::PATH_MAX;
-    if bad || parts.is_empty() || place == TASK_DIR {
+    if place == TASK_DIR {
+        return Err(format!(
+            "it cannot be {TASK_DIR} itself, which each task has for its own: show it under a name, such as `.:project`, and begin with `cd project`"
+        ));
+    }
+    if bad || parts.is_empty() {
         return Err(format!(
             "tasks cannot see it at {}: expected a path such as data or /data in `at`",
             quoted(at)

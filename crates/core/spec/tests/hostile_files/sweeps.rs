@@ -24,15 +24,25 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
         &["space.LR", "differs from lr only by case"],
     ),
     ("space: {x: []}", &["space.x", "nothing to choose from"]),
-    ("space: {x: 3}", &["space.x", "a list of values, or one of"]),
-    ("space: {x: {}}", &["space.x", "expected a list of values"]),
+    (
+        "space: {x: {log_range: [1, 9]}}",
+        &["log_range", "steps: N"],
+    ),
+    (
+        "space: {x: {uniform: [0, 1], step: 1e-9}}",
+        &["space.x.step", "from 1 to 10000"],
+    ),
+    (
+        "space: {x: {}}",
+        &["space.x", "expected a value, a list of values"],
+    ),
     (
         "space: {x: {chioce: [1]}}",
         &["s.yaml:3:13:", "did you mean \"choice\"?"],
     ),
     (
         "space: {x: {choice: [1], range: [1, 2]}}",
-        &["space.x", "expected a list of values"],
+        &["space.x", "expected a value, a list of values"],
     ),
     ("space: {x: [{a: 1}]}", &["space.x[0]", "found a table"]),
     ("space: {x: [.nan]}", &["space.x[0]", "finite number"]),

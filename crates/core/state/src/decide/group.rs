@@ -42,7 +42,18 @@ pub(super) fn of_group(state: &State, spec: &JobSpec, text: &str) -> Vec<JobId> 
         .collect();
     // How many tries came after a job.
     let tries_after = |job: &Job| tries.partition_point(|tried| *tried > job.id());
-    let group = || state.jobs_in_group(&spec.namespace, text);
+    // One that is of the group itself does not run after those of its own name.
+    let is_own = |id: &JobId| {
+        let job = state.jobs.get(id);
+        spec.group
+            .as_ref()
+            .is_some_and(|group| group.as_str() == text)
+            && job.is_some_and(|job| job.spec.name == spec.name)
+    };
+    let group = || {
+        let group = state.jobs_in_group(&spec.namespace, text);
+        group.filter(|id| !is_own(id))
+    };
     let job = |id: &JobId| state.jobs.get(id);
     let is_new = |id: &JobId| ran.is_none_or(|ran| *id > ran.id());
     let some_new = group().any(|id| is_new(&id));

@@ -91,6 +91,8 @@ pub(super) fn retry(
     let later = waiting_for_it(d.state, id);
     waiting_for
         .extend(submit::earlier(d.state, &known.spec).filter(|other| !later.contains(other)));
+    let anyhow = submit::anyhow(d.state, &known.spec);
+    waiting_for.extend(anyhow.into_iter().filter(|other| !later.contains(other)));
     super::namespace::admit(d.state, &known.spec.namespace, &known.spec.resources, 1)?;
     let aggregate = aggregate_of(&known.spec);
     can_retry(known, aggregate)?;

@@ -7,6 +7,7 @@ mod assign;
 mod draft;
 mod drain;
 mod finish;
+mod finish_sweep;
 mod gossip;
 mod group;
 mod job;
@@ -27,6 +28,7 @@ mod task;
 mod tick;
 mod token;
 
+pub(crate) use finish_sweep::FINISHED;
 use std::sync::Arc;
 
 use prism_types::{Millis, Reason, Rejection, TimeMs};
@@ -74,6 +76,7 @@ fn decide_for(
 }
 
 fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
+    use task::GiveBack::{Recalled, Returned};
     match command {
         Command::Init { cluster } => node::init(d, *cluster),
         Command::RegisterNode(r) => node::register(d, r),
@@ -85,6 +88,7 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::SubmitJob(submission) => submit::submit(d, submission),
         Command::CancelJob { id } => job::cancel(d, *id),
         Command::CancelTasks { id, tasks } => some_tasks::cancel(d, *id, tasks),
+        Command::FinishSweep { id } => finish_sweep::finish(d, *id),
         Command::PauseJob { id } => job::pause(d, *id),
         Command::ResumeJob { id } => job::resume(d, *id),
         Command::RetryJob { id } => job::retry(d, *id, None),
@@ -92,12 +96,8 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::Assign(plan) => Ok(assign::assign(d, plan)),
         Command::Started { node, tasks } => Ok(task::started(d, *node, tasks)),
         Command::Finished { node, results } => Ok(finish::finished(d, *node, results)),
-        Command::Returned { node, tasks } => {
-            Ok(task::returned(d, *node, tasks, task::GiveBack::Returned))
-        }
-        Command::Recalled { node, tasks } => {
-            Ok(task::returned(d, *node, tasks, task::GiveBack::Recalled))
-        }
+        Command::Returned { node, tasks } => Ok(task::returned(d, *node, tasks, Returned)),
+        Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec),

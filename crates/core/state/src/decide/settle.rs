@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::draft::Draft;
-use super::finish;
+use super::{finish, finish_sweep};
 use crate::job::{aggregate_of, beams_over};
 use crate::{Action, JobRecord, Subject};
 
@@ -79,6 +79,13 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
     let cancel = job.record().cancel;
     let state = match cancel {
         _ if completed == tasks => JobState::Completed,
+        // What was not begun was not wanted any more.
+        None if completed > 0
+            && failed == 0
+            && job.record().message.starts_with(finish_sweep::FINISHED) =>
+        {
+            JobState::Completed
+        }
         Some(Reason::TooManyFailures) => JobState::Failed,
         Some(_) => JobState::Cancelled,
         None if completed == 0 => JobState::Failed,
@@ -93,7 +100,7 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         record.message = format!("{completed} of {tasks} tasks completed, {failed} failed");
     }
     let message = match state {
-        JobState::Completed => format!("all {tasks} tasks completed"),
+        JobState::Completed if completed == tasks => format!("all {tasks} tasks completed"),
         _ => record.message.clone(),
     };
     let kind = match state {

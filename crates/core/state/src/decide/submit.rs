@@ -152,6 +152,22 @@ struct After {
     anyhow: BTreeSet<JobId>,
 }
 
+/// The jobs that live, of which one only has to run after their end, however that is.
+pub(super) fn anyhow(state: &State, spec: &JobSpec) -> BTreeSet<JobId> {
+    let names = spec.after.iter().filter(|name| name.starts_with(ANYHOW));
+    let only = JobSpec {
+        after: names.cloned().collect(),
+        ..spec.clone()
+    };
+    // Those that are gone by now are over.
+    let after = resolve(state, &only).unwrap_or_default();
+    let lives = |id: &JobId| {
+        let job = state.jobs.get(id);
+        job.is_some_and(|job| !job.record.state.is_final())
+    };
+    after.anyhow.into_iter().filter(lives).collect()
+}
+
 /// The jobs of the same namespace that `after:` names: an id, the latest of a name, or all of a group.
 fn resolve(state: &State, spec: &JobSpec) -> Result<After, Rejection> {
     let mut after = After::default();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{text, written};
+use super::written;
 
 /// The columns of a table, in the order in which they were first seen.
 #[derive(Debug, Default)]
@@ -14,6 +14,13 @@ pub struct Columns {
 }
 
 impl Columns {
+    /// These first, also where no item has them.
+    pub fn with(names: &[&str]) -> Self {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let known = names.iter().cloned().collect();
+        Self { names, known }
+    }
+
     /// Adds those of an item.
     pub fn see(&mut self, item: &Value) {
         for (name, _) in flat(item) {
@@ -76,14 +83,14 @@ fn cell(value: &Value) -> String {
         Value::Null => String::new(),
         Value::String(text) => match written::number(text) {
             Some(number) => number.to_owned(),
-            None => text::escape_lines(text),
+            None => text.clone(),
         },
-        other => text::escape_lines(&written::json(other)),
+        other => written::json(other),
     }
 }
 
 fn line<'a>(cells: impl Iterator<Item = &'a str>) -> String {
-    let quoted = cells.map(|cell| match cell.contains([',', '"', '\n']) {
+    let quoted = cells.map(|cell| match cell.contains([',', '"', '\r', '\n']) {
         true => format!("\"{}\"", cell.replace('"', "\"\"")),
         false => cell.to_owned(),
     });
@@ -103,7 +110,7 @@ mod tests {
             {"index": 2, "name": null},
         ]});
         let wanted = "index,result.a,result.b,result,name\n0,0.5,\"[1,2]\",,\n\
-                      1,,,\"say \"\"hi\"\",\nyou\\x1b\",\n2,,,,\n";
+                      1,,,\"say \"\"hi\"\",\nyou\u{1b}\",\n2,,,,\n";
         assert_eq!(csv(&items), wanted);
         assert_eq!(csv(&json!({"a": 1})), "a\n1\n");
         assert_eq!(csv(&json!([])), "");

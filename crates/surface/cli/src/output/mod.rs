@@ -4,6 +4,7 @@ pub mod csv;
 pub mod doc;
 pub mod human;
 pub mod live;
+pub mod screen;
 pub mod table;
 pub mod text;
 pub mod written;
@@ -11,6 +12,7 @@ pub mod written;
 use std::io::{IsTerminal, Write};
 
 use clap::ValueEnum;
+use screen::Screen;
 use serde_json::Value;
 
 use crate::exit::Failure;
@@ -98,19 +100,23 @@ impl Out {
         }
     }
 
-    /// The same on standard error.
+    /// Prints output of one's own program, to standard error if that is where it goes.
     ///
     /// # Errors
-    /// Never: whoever closed it wants none of it.
-    pub fn foreign_error(&self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut stderr = std::io::stderr().lock();
-        let _ = match stderr.is_terminal() {
-            true => {
-                stderr.write_all(text::escape_lines(&String::from_utf8_lossy(bytes)).as_bytes())
-            }
-            false => stderr.write_all(bytes),
+    /// As [`Out::print`].
+    pub fn own(&self, is_error: bool, screen: &mut Screen, piece: &[u8]) -> Result<(), Failure> {
+        let to_terminal = match is_error {
+            true => std::io::stderr().is_terminal(),
+            false => self.terminal,
         };
-        Ok(())
+        let shown = to_terminal.then(|| screen.feed(piece));
+        let bytes = shown.as_ref().map_or(piece, String::as_bytes);
+        if is_error {
+            // Whoever closed it wants none of it.
+            let _ = std::io::stderr().lock().write_all(bytes);
+            return Ok(());
+        }
+        self.bytes(bytes)
     }
 
     /// Prints a table, fitted to the terminal.
@@ -137,7 +143,11 @@ impl Out {
     /// As [`Out::print`].
     pub fn doc(&self, value: &Value, table: impl FnOnce() -> Table) -> Result<(), Failure> {
         let shown = self.shown(value, table);
-        self.print(&shown)
+        match self.format {
+            // As it is for programs, and safe on a terminal.
+            Format::Csv => self.foreign(shown.as_bytes()),
+            _ => self.print(&shown),
+        }
     }
 
     /// A document as [`Out::doc`] prints it.

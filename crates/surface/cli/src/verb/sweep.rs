@@ -1,17 +1,18 @@
 //! `sweep`: parameter sweeps on a server.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use prism_api::{BeamStatus, Op, SweepSummary, SweepView};
 use prism_client::Ask;
-use prism_types::Millis;
+use prism_types::{Millis, nearest};
 use serde_json::Value;
 
 use super::job::{self, WhichArgs, compact, shown_state};
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, show};
-use crate::output::{Column, Out, Table, human, written};
+use crate::output::{Column, Format, Out, Table, human, written};
 use crate::server::{Server, now, typed, typed_all};
 use crate::spec_file;
 
@@ -22,6 +23,8 @@ Examples:
   prismctl sweep run examples/digits/sweep.yaml
   prismctl sweep ls
   prismctl sweep get digits-learning-rate -o json
+  prismctl sweep get digits-learning-rate --sort lr --columns lr,accuracy
+  prismctl sweep finish digits-learning-rate
 
 Without a server, `prismctl run FILE` runs a sweep on this machine.")]
 pub enum SweepCommand {
@@ -36,6 +39,13 @@ pub enum SweepCommand {
     },
     /// Show one sweep with all its beams
     Get {
+        /// Id or name
+        sweep: String,
+        #[command(flatten)]
+        shown: ShownArgs,
+    },
+    /// End the beams now with what they have reached, and run the aggregate over that
+    Finish {
         /// Id or name
         sweep: String,
     },
@@ -57,10 +67,23 @@ impl SweepCommand {
         match self {
             Self::Run(_) => (None, true),
             Self::Ls { .. } => (None, false),
-            Self::Get { sweep } => (Some(sweep.clone()), false),
-            Self::Cancel { sweep } | Self::Resume { sweep } => (Some(sweep.clone()), true),
+            Self::Get { sweep, .. } => (Some(sweep.clone()), false),
+            Self::Finish { sweep } | Self::Cancel { sweep } | Self::Resume { sweep } => {
+                (Some(sweep.clone()), true)
+            }
         }
     }
+}
+
+/// How the table of beams is made.
+#[derive(Args, Debug, Default)]
+pub struct ShownArgs {
+    /// Order the beams by this parameter or field of their results, the largest first; `-NAME` the smallest
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
+    sort: Option<String>,
+    /// Only these parameters and fields, in this order
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    columns: Vec<String>,
 }
 
 /// Submit a sweep file, wait for it, and print its result.
@@ -84,8 +107,12 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             let ask = which.narrow(list.narrow(Ask::new(Op::SweepList)));
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
-        SweepCommand::Get { sweep } => {
+        SweepCommand::Get { sweep, shown } => {
             let answer = server.ask(Ask::new(Op::SweepGet).at(sweep)).await?;
+            show_as(&answer, &shown, out)?;
+        }
+        SweepCommand::Finish { sweep } => {
+            let answer = server.ask(Ask::new(Op::SweepFinish).at(sweep)).await?;
             one(&answer, out)?;
         }
         SweepCommand::Cancel { sweep } => {
@@ -136,11 +163,18 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
 /// # Errors
 /// When the answer is none, or the output cannot be written.
 pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
+    show_as(answer, &ShownArgs::default(), out)
+}
+
+fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
     let sweep: SweepView = typed(answer)?;
-    if out.format != crate::output::Format::Table {
-        return out.doc(answer, Table::fields);
+    match out.format {
+        Format::Table => {}
+        // A table has one row for each beam.
+        Format::Csv => return out.doc(&answer["completed"], Table::fields),
+        _ => return out.doc(answer, Table::fields),
     }
-    let table = beams(&sweep);
+    let table = beams(&sweep, shown)?;
     if !table.is_empty() {
         out.table(&table)?;
         out.print("\n")?;
@@ -195,14 +229,24 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
 }
 
 /// Beams that are over, best first: the point, how it ended, the fields of its result.
-fn beams(sweep: &SweepView) -> Table {
+fn beams(sweep: &SweepView, shown: &ShownArgs) -> Result<Table, Failure> {
     let runners = sweep.runners.len() > 1;
-    let metrics = result_fields(sweep);
+    let is_parameter = |name: &&String| sweep.parameters.contains(name);
+    let (parameters, metrics) = match shown.columns.is_empty() {
+        true => (sweep.parameters.clone(), result_fields(sweep)),
+        false => shown
+            .columns
+            .iter()
+            .cloned()
+            .partition(|c| is_parameter(&c)),
+    };
+    let names = metrics.iter().chain(shown.sort.as_ref());
+    known(sweep, names)?;
     let mut columns = vec![("beam".to_owned(), Column::Right)];
     if runners {
         columns.push(("runner".to_owned(), Column::Cut));
     }
-    columns.extend(sweep.parameters.iter().map(|p| (p.clone(), Column::Right)));
+    columns.extend(parameters.iter().map(|p| (p.clone(), Column::Right)));
     columns.push(("status".to_owned(), Column::Whole));
     columns.extend(metrics.iter().map(|m| (m.clone(), Column::Cut)));
     columns.push(("time".to_owned(), Column::Right));
@@ -214,15 +258,14 @@ fn beams(sweep: &SweepView) -> Table {
         columns.push(("why".to_owned(), Column::Cut));
     }
     let mut t = Table::with(columns);
-    for i in ranked(sweep) {
+    for i in sorted(sweep, shown) {
         let beam = &sweep.completed[i];
         let mut row = vec![beam.index.to_string()];
         if runners {
             row.push(beam.runner.clone());
         }
         row.extend(
-            sweep
-                .parameters
+            parameters
                 .iter()
                 .map(|p| beam.point.get(p).map_or(String::new(), job::scalar)),
         );
@@ -248,7 +291,46 @@ fn beams(sweep: &SweepView) -> Table {
         }
         t.row(row);
     }
-    t
+    Ok(t)
+}
+
+/// Refuses a name that no beam has.
+fn known<'a>(sweep: &SweepView, names: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
+    let objective = sweep.objective.iter().map(|o| o.metric.as_str());
+    let results = sweep.completed.iter().filter_map(|b| b.result.as_ref());
+    let fields = results.filter_map(Value::as_object).flat_map(|f| f.keys());
+    let all = sweep.parameters.iter().chain(fields).map(String::as_str);
+    let all: BTreeSet<&str> = all.chain(objective).collect();
+    for name in names {
+        let name = name.trim_start_matches('-');
+        if !all.contains(name) && !sweep.completed.is_empty() {
+            let near = nearest(name, all.iter().copied());
+            let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+            let text = format!("no beam has a parameter or result called {name}{near}");
+            return Err(Failure::usage(text));
+        }
+    }
+    Ok(())
+}
+
+/// Indexes into `completed` as they are to be shown.
+fn sorted(sweep: &SweepView, shown: &ShownArgs) -> Vec<usize> {
+    let mut order = ranked(sweep);
+    let Some(name) = &shown.sort else {
+        return order;
+    };
+    let (name, sign) = match name.strip_prefix('-') {
+        Some(name) => (name, 1.0),
+        None => (name.as_str(), -1.0),
+    };
+    let value = |i: &usize| {
+        let beam = &sweep.completed[*i];
+        let result = beam.result.as_ref().and_then(|r| r.get(name));
+        let value = beam.point.get(name).or(result).and_then(number);
+        value.map_or(f64::INFINITY, |value| value * sign)
+    };
+    order.sort_by(|a, b| value(a).total_cmp(&value(b)));
+    order
 }
 
 /// Fields that results have, the objective's first; at most eight, so that the table stays readable. Parameters that a
@@ -399,7 +481,9 @@ mod tests {
             ]),
         );
         assert_eq!(ranked(&s), [2, 0, 3, 1]);
-        let shown = beams(&s).render(Some(80), |_| None);
+        let shown = beams(&s, &ShownArgs::default())
+            .unwrap()
+            .render(Some(80), |_| None);
         assert!(shown.starts_with("BEAM   LR  STATUS"), "{shown}");
         assert!(
             shown.contains("LOSS\\X1B") && !shown.contains('\u{1b}'),

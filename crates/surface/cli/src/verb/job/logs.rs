@@ -2,10 +2,11 @@
 
 mod all;
 
+use std::cell::Cell;
 use std::path::PathBuf;
 
 use clap::Args;
-use prism_api::Stream;
+use prism_api::{JobKind, Stream};
 use prism_client::{ByteStream, ListQuery, LogsQuery};
 use prism_types::Reason;
 
@@ -60,14 +61,11 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     if args.all || args.out.is_some() {
         return all::run(args, server, out).await;
     }
+    let job = &*id_of(&args.job, server).await?;
     let task = match &args.task {
         None => 0,
-        Some(text) => match text.parse() {
-            Ok(index) => index,
-            Err(_) => named(server, &args.job, text).await?,
-        },
+        Some(text) => index_of(server, job, text).await?,
     };
-    let job = &*id_of(&args.job, server).await?;
     let open = async |q: &LogsQuery| Ok(server.client().jobs().logs(job, q).await?);
     let copied = one(args, task, out, |data| out.foreign(data), open).await?;
     if !args.follow {
@@ -76,32 +74,57 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     Ok(copied.exit())
 }
 
-/// Prints what the first task of a job writes to the same stream of this program: as it comes and through all its attempts, or that of the last
-/// one alone.
+/// Follows what the first task of a job writes to a stream, through all its attempts; `write` gets nothing but an empty piece where one begins.
 ///
 /// # Errors
-/// What the server says, or when it cannot be written.
+/// What the server says, or `write`.
 pub async fn follow_output(
     server: &Server,
     job: &str,
-    (stream, follow): (Stream, bool),
+    stream: Stream,
     out: &Out,
-) -> Result<(), Failure> {
-    let args = LogsArgs {
-        job: job.to_owned(),
-        task: None,
-        attempt: None,
-        all: false,
-        out: None,
-        stderr: stream == Stream::Stderr,
-        follow,
+    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<Copied, Failure> {
+    let mut query = LogsQuery {
+        task: Some(0),
+        stream: Some(stream),
+        offset: Some(0),
+        follow: true,
+        ..LogsQuery::default()
     };
-    let open = async |q: &LogsQuery| Ok(server.client().jobs().logs(job, q).await?);
-    let write = |data: &[u8]| match stream {
-        Stream::Stdout => out.foreign(data),
-        Stream::Stderr => out.foreign_error(data),
-    };
-    one(&args, 0, out, write, open).await.map(drop)
+    let mut all = Copied::default();
+    loop {
+        let begun = Cell::new(false);
+        let open = async |q: &LogsQuery| {
+            let bytes = server.client().jobs().logs(job, q).await?;
+            begun.set(true);
+            Ok(bytes)
+        };
+        let mut each = |data: &[u8]| {
+            if begun.take() {
+                write(&[])?;
+            }
+            write(data)
+        };
+        match copy_to(out, &mut each, &mut query, &open).await {
+            Ok(copied) => {
+                if begun.take() {
+                    // It printed nothing.
+                    write(&[])?;
+                }
+                all = copied.after(&all);
+            }
+            // Where it is over the server has no more attempts.
+            Err(e) if e.reason() == Some(Reason::WrongState) && all.attempt.is_some() => {
+                return Ok(all);
+            }
+            Err(e) => return Err(e),
+        }
+        let Some(last) = all.attempt else {
+            return Ok(all);
+        };
+        (query.attempt, query.offset) = (Some(last + 1), Some(0));
+    }
 }
 
 /// Writes the output of one task; when it is followed, that of all its attempts.
@@ -139,6 +162,17 @@ impl LogsArgs {
             offset: Some(0),
             follow: self.follow,
         }
+    }
+}
+
+/// The index of the task that a text names: by its name, which may be a number too, or by that.
+async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
+    let number = text.parse();
+    let kind = server.client().jobs().get(job).await?.kind;
+    match (number, kind) {
+        (Ok(index), JobKind::List) => Ok(named(server, job, text).await.unwrap_or(index)),
+        (Ok(index), _) => Ok(index),
+        (Err(_), _) => named(server, job, text).await,
     }
 }
 

@@ -110,7 +110,7 @@ impl JobCommand {
 /// Which tasks of a job are meant; all, if none is named.
 #[derive(clap::Args, Debug)]
 struct OnlyTasks {
-    /// Only these tasks, such as 2,5,7-9
+    /// Only these tasks, such as 2,5,7-9, or by their names
     #[arg(
         long = "task",
         visible_alias = "tasks",
@@ -135,7 +135,6 @@ fn some(op: Op, job: &str, tasks: &[String]) -> Ask {
     let (mut job, mut tasks) = (job.to_owned(), tasks.to_vec());
     if let Some((name, task)) = job.rsplit_once('.')
         && tasks.is_empty()
-        && task.parse::<u32>().is_ok()
     {
         tasks.push(task.to_owned());
         job.truncate(name.len());

@@ -99,6 +99,22 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     Ok(Exit::Ok)
 }
 
+/// Columns that every job has, whatever became of its tasks; those of results, points and names come after them.
+const OWN: &[&str] = &[
+    "index",
+    "status",
+    "attempt",
+    "node",
+    "reason",
+    "message",
+    "exit_code",
+    "signal",
+    "started",
+    "wall_ms",
+    "cpu_us",
+    "memory_peak",
+];
+
 /// Prints them as comma-separated values. They are read twice, because the last one may have a column of its own, and there may be too
 /// many to keep.
 ///
@@ -106,16 +122,16 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
 /// What the server says, or when the output cannot be written.
 pub async fn csv(job: &str, state: Option<&str>, follow: bool, server: &Server, out: &Out) -> Done {
     let jobs = server.client().jobs();
-    let mut columns = Columns::default();
+    let mut columns = Columns::with(OWN);
     let job = &*id_of(job, server).await?;
     let mut lines = jobs.results(job, state, follow).await?;
     while let Some(line) = lines.next_raw().await? {
         columns.see(&parsed(&line)?);
     }
-    out.print(&columns.header())?;
+    out.foreign(columns.header().as_bytes())?;
     let mut lines = jobs.results(job, state, false).await?;
     while let Some(line) = lines.next_raw().await? {
-        out.print(&columns.row(&parsed(&line)?))?;
+        out.foreign(columns.row(&parsed(&line)?).as_bytes())?;
     }
     Ok(Exit::Ok)
 }
@@ -181,7 +197,12 @@ pub fn table(tasks: &[TaskView]) -> Table {
 
 /// Its result, and what is to be known of it; or why it has none.
 fn said(task: &TaskView) -> String {
-    if let Some(result) = &task.result {
+    // What it printed before it failed is no reason.
+    if let Some(result) = task
+        .result
+        .as_ref()
+        .filter(|_| task.status != TaskState::Failed)
+    {
         return match &task.message {
             Some(message) if task.reason.is_none() => format!("{}; {message}", compact(result)),
             _ => compact(result),

@@ -1,12 +1,18 @@
 //! A script or command that runs once: what it prints is printed as it comes, as when it is started by hand.
 
+use std::fs::File;
+use std::io::{Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
+
 use prism_api::Stream;
 use prism_spec::Work;
 use prism_types::TaskState;
 
 use super::drive::Drive;
 use super::result;
-use crate::exit::Failure;
+use crate::dirs;
+use crate::exit::{Exit, Failure};
+use crate::output::screen::Screen;
 use crate::output::{Format, Out};
 use crate::server::Server;
 use crate::unsent::Origin;
@@ -19,31 +25,56 @@ pub fn is_so(work: &Work, origin: &Origin, out: &Out) -> bool {
         && out.format == Format::Table
 }
 
-/// Prints both streams until the job is over. Where it may be tried again, standard output comes at the end and is that of the last attempt: a file
-/// that it is written to would have lines of those that failed.
+/// Prints both streams until the job is over; as it comes on a terminal, and where there is one attempt only. Elsewhere standard output is that of
+/// the last attempt, at the end: a file that it is written to would have lines of those that failed. Answers whether all of it was had.
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<(), Failure> {
-    let mut follow = job::Follow::unseen();
-    let print = |stream, as_it_comes| {
-        job::follow_output(drive.server, id, (stream, as_it_comes), drive.out)
+pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
+    let (server, out) = (drive.server, drive.out);
+    let (mut screen, mut errors) = (Screen::default(), Screen::default());
+    let mut kept = match drive.submission.spec.retries > 0 && !out.terminal {
+        true => Some(unnamed_file()?),
+        false => None,
     };
-    let once = drive.submission.spec.retries == 0;
-    tokio::try_join!(
-        async {
-            match once {
-                true => print(Stream::Stdout, true).await,
-                false => Ok(()),
-            }
-        },
-        print(Stream::Stderr, true),
-        follow.until_over(drive.server, id, drive.often),
+    let print = |piece: &[u8]| match &mut kept {
+        // Another attempt begins.
+        Some(kept) if piece.is_empty() => kept
+            .set_len(0)
+            .and_then(|()| kept.rewind())
+            .map_err(Failure::from),
+        Some(kept) => kept.write_all(piece).map_err(Failure::from),
+        None => out.own(false, &mut screen, piece),
+    };
+    let mut follow = job::Follow::unseen();
+    let (printed, _, _) = tokio::try_join!(
+        job::follow_output(server, id, Stream::Stdout, out, print),
+        job::follow_output(server, id, Stream::Stderr, out, |piece| {
+            out.own(true, &mut errors, piece)
+        }),
+        follow.until_over(server, id, drive.often),
     )?;
-    match once {
-        true => Ok(()),
-        false => print(Stream::Stdout, false).await,
+    if let Some(mut kept) = kept {
+        kept.rewind()?;
+        std::io::copy(&mut kept, &mut std::io::stdout().lock())?;
     }
+    let rest = (screen.finish(), errors.finish());
+    out.bytes(rest.0.as_bytes())?;
+    let _ = std::io::stderr().write_all(rest.1.as_bytes());
+    Ok(printed.exit() == Exit::Ok)
+}
+
+/// A file that goes with this process.
+fn unnamed_file() -> Result<File, Failure> {
+    let place = dirs::state().unwrap_or_else(std::env::temp_dir);
+    let path = place.join(format!("output-{}", std::process::id()));
+    let made = dirs::make_private(&place).and_then(|()| {
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(true);
+        options.mode(0o600).open(&path)
+    });
+    let made = made.and_then(|file| std::fs::remove_file(&path).map(|()| file));
+    made.map_err(|e| Failure::file(format!("cannot keep the output in {}: {e}", path.display())))
 }
 
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.

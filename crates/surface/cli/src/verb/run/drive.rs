@@ -142,18 +142,18 @@ impl Drive<'_> {
         Ok(id)
     }
 
-    /// Shows how far it is until it is over.
+    /// Shows how far it is until it is over, or what it prints. Answers whether all of that was had.
     ///
     /// # Errors
     /// What the server says.
-    pub async fn until_over(&self, id: &str) -> Result<(), Failure> {
+    pub async fn until_over(&self, id: &str) -> Result<bool, Failure> {
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
             return by_hand::until_over(self, id).await;
         }
         Follow::new(self.out)
             .until_over(self.server, id, self.often)
             .await
-            .map(drop)
+            .map(|_| true)
     }
 
     fn noun(&self) -> &'static str {

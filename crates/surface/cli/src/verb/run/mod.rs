@@ -117,10 +117,10 @@ async fn on_server(
     let id = drive.start(args.new, false).await?;
     home.watch(&id);
     match interruptible(drive.until_over(&id)).await? {
-        Some(()) => {
+        Some(had_all) => {
             let shown = result::show(server, (submission, &origin), &id, out).await;
             home.unwatch();
-            shown
+            shown.map(|exit| unless_lost(exit, had_all))
         }
         None => {
             out.note(&format!(
@@ -129,6 +129,14 @@ async fn on_server(
             ));
             Ok(Exit::Interrupted)
         }
+    }
+}
+
+/// How a run ends of whose output a part was dropped: what is not all of it is no success.
+fn unless_lost(exit: Exit, had_all: bool) -> Exit {
+    match (exit, had_all) {
+        (Exit::Ok, false) => Exit::Partial,
+        (exit, _) => exit,
     }
 }
 
@@ -196,12 +204,13 @@ async fn here(
         let id = drive.start(args.new, true).await?;
         home.note_job(&submission.spec.name, &id);
         look::keep(home, &server).await;
-        tokio::select! {
+        let had_all = tokio::select! {
             over = drive.until_over(&id) => over?,
-            () = home.tell_when_full(out) => {}
-        }
+            () = home.tell_when_full(out) => true,
+        };
         look::keep(home, &server).await;
-        result::show(&server, (submission, &origin), &id, out).await
+        let shown = result::show(&server, (submission, &origin), &id, out).await;
+        shown.map(|exit| unless_lost(exit, had_all))
     })
     .await;
     // Asked a second time, it does not wait for the node to end in order: the data is safe without.

@@ -17,6 +17,7 @@ mod plane;
 mod played;
 mod procs;
 mod sandbox_start;
+mod searches;
 mod servers;
 mod slow_members;
 mod stats;
@@ -89,6 +90,11 @@ const BENCHES: &[Bench] = &[
         name: "sandbox-start",
         about: "API create to the first byte of the first command's output",
         run: sandbox_start::run,
+    },
+    Bench {
+        name: "searches",
+        about: "searches that learn beside random search, with the same epochs, on the digits and three test functions",
+        run: searches::run,
     },
     Bench {
         name: "slow-members",

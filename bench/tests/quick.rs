@@ -161,6 +161,24 @@ fn slow_members() {
     );
 }
 
+/// Seeded, and no time is in it.
+#[test]
+fn searches() {
+    let metrics = &check("searches", &[], &[])["metrics"];
+    for function in ["branin", "hartmann3", "rosenbrock4"] {
+        let error = |search: &str| {
+            metrics[function][search]["error"]
+                .as_f64()
+                .expect("a number")
+        };
+        assert!(error("bayes") < error("random"), "{metrics}");
+    }
+    assert!(
+        metrics["digits"]["population"]["error"].is_number(),
+        "{metrics}"
+    );
+}
+
 #[test]
 fn beside_xargs() {
     let each = ["python_ratio", "openmp_ratio", "compile_ratio"];

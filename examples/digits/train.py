@@ -10,15 +10,16 @@ import gzip
 import json
 import math
 import os
+import pickle
 import random
 import time
 from operator import itemgetter, mul
 
 CLASSES = 10
 BATCH = 16
-MOMENTUM = 0.9
 SPLIT_SEED = 1797  # the held-out fifth is the same in every run, so accuracies compare
-DEFAULTS = {"lr": 0.05, "hidden": 32, "epochs": 10, "seed": 1}
+DEFAULTS = {"lr": 0.05, "hidden": 32, "epochs": 10, "seed": 1,
+            "momentum": 0.9, "decay": 0.0, "scale": 1.0, "generation": 1}
 
 
 def settings():
@@ -32,6 +33,9 @@ def settings():
     parser.add_argument("--hidden", type=int, help="hidden units (default %(default)s)")
     parser.add_argument("--epochs", type=int, help="passes over the data (default %(default)s)")
     parser.add_argument("--seed", type=int, help="first weights and order (default %(default)s)")
+    parser.add_argument("--momentum", type=float, help="of the steps (default %(default)s)")
+    parser.add_argument("--decay", type=float, help="of the weights (default %(default)s)")
+    parser.add_argument("--scale", type=float, help="of the first weights (default %(default)s)")
     parser.set_defaults(**{name: values[name] for name in DEFAULTS})
     args = parser.parse_args()
     if args.hidden < 1 or args.epochs < 1 or not args.lr > 0:
@@ -60,9 +64,9 @@ def load():
 class Network:
     """pixels -> ReLU hidden layer -> softmax over the ten digits; SGD with momentum."""
 
-    def __init__(self, inputs, hidden, rng):
+    def __init__(self, inputs, hidden, gain, rng):
         def layer(rows, columns):
-            scale = math.sqrt(2 / columns)
+            scale = gain * math.sqrt(2 / columns)
             return [[rng.gauss(0, scale) for _ in range(columns)] for _ in range(rows)]
 
         self.w1, self.b1 = layer(hidden, inputs), [0.0] * hidden
@@ -81,7 +85,7 @@ class Network:
         h = [0.0 if x <= 0.0 else x for x in h]
         return h, [sum(map(mul, row, h), bias) for row, bias in zip(self.w2, self.b2)]
 
-    def train_batch(self, batch, lr):
+    def train_batch(self, batch, lr, momentum, decay):
         """One step on the mean gradient of `batch`; returns the summed loss."""
         loss = 0.0
         hidden, errors, deltas = [], [], []
@@ -97,10 +101,10 @@ class Network:
             hidden.append(h)
             errors.append(error)
             deltas.append([sum(map(mul, error, col)) if x else 0.0 for x, col in zip(h, columns)])
-        rate = lr / len(batch)
+        pace = (lr / len(batch), momentum, max(0.0, 1 - lr * decay))
         images = [row[0] for row in batch]
-        descend(self.w2, self.v2, self.b2, self.c2, zip(*errors), hidden, rate)
-        descend(self.w1, self.v1, self.b1, self.c1, zip(*deltas), images, rate)
+        descend(self.w2, self.v2, self.b2, self.c2, zip(*errors), hidden, pace)
+        descend(self.w1, self.v1, self.b1, self.c1, zip(*deltas), images, pace)
         return loss
 
     def accuracy(self, rows):
@@ -111,10 +115,11 @@ class Network:
         return right / len(rows)
 
 
-def descend(weights, velocities, biases, bias_velocities, deltas, inputs, rate):
+def descend(weights, velocities, biases, bias_velocities, deltas, inputs, pace):
     """Momentum step of one layer; `deltas` yields, per unit, its error on each input."""
+    rate, momentum, kept = pace
     for unit, delta in enumerate(deltas):
-        step = [MOMENTUM * v for v in velocities[unit]]
+        step = [momentum * v for v in velocities[unit]]
         # Units that were off for an image learn nothing from it; the rest go two by two,
         # because one pass over the row for two images costs little more than for one.
         active = [(rate * d, x) for d, x in zip(delta, inputs) if d]
@@ -124,8 +129,8 @@ def descend(weights, velocities, biases, bias_velocities, deltas, inputs, rate):
         for (a, p), (b, q) in zip(active[::2], active[1::2]):
             step = [s - a * x - b * y for s, x, y in zip(step, p, q)]
         velocities[unit] = step
-        weights[unit] = [w + s for w, s in zip(weights[unit], step)]
-        bias_velocities[unit] = MOMENTUM * bias_velocities[unit] - rate * sum(delta)
+        weights[unit] = [kept * w + s for w, s in zip(weights[unit], step)]
+        bias_velocities[unit] = momentum * bias_velocities[unit] - rate * sum(delta)
         biases[unit] += bias_velocities[unit]
 
 
@@ -138,16 +143,21 @@ def main():
     started = time.monotonic()
     train, test = load()
     rng = random.Random(args.seed)
-    network = Network(len(train[0][0]), args.hidden, rng)
+    network = Network(len(train[0][0]), args.hidden, args.scale, rng)
     accuracy, epoch, diverged = 0.0, 0, False
-    while epoch < args.epochs and not diverged:
+    # Hyperband and population based training go on from the checkpoint of an earlier beam.
+    if "PRISM_RESTORE" in os.environ:
+        with open(os.environ["PRISM_RESTORE"], "rb") as saved:
+            network, epoch = pickle.load(saved)
+    epochs = args.epochs * args.generation
+    while epoch < epochs and not diverged:
         epoch += 1
         rng.shuffle(train)
         # Steps shrink evenly, so that the last epochs settle rather than wander.
-        lr = args.lr * (1 - (epoch - 1) / args.epochs)
+        lr = args.lr * (1 - (epoch - 1) / epochs)
         loss = 0.0
         for start in range(0, len(train), BATCH):
-            loss += network.train_batch(train[start:start + BATCH], lr)
+            loss += network.train_batch(train[start:start + BATCH], lr, args.momentum, args.decay)
             if not math.isfinite(loss):
                 diverged = True
                 break
@@ -155,6 +165,9 @@ def main():
         # JSON has no infinity: a loss that left the numbers is reported as null.
         shown = None if diverged else round(loss / len(train), 4)
         report(epoch=epoch, loss=shown, accuracy=accuracy)
+    if "PRISM_CHECKPOINT" in os.environ:
+        with open(os.environ["PRISM_CHECKPOINT"], "wb") as file:
+            pickle.dump((network, epoch), file)
     report(accuracy=accuracy, epochs=epoch, loss=shown, diverged=diverged,
            seconds=round(time.monotonic() - started, 3), parameters=network.parameters())
 

@@ -1,5 +1,10 @@
 //! Promise: a sweep file runs on this machine without a server and gives its aggregated result.
 
+#[path = "sweeps/again.rs"]
+mod again;
+#[path = "sweeps/answers.rs"]
+mod answers;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -16,6 +21,27 @@ fn run(place: &Place, file: &str, code: i32) -> Value {
         .wait(SWEEP)
         .expect(code)
         .json()
+}
+
+/// The file of the sweep `s`, whose beams run these lines of shell with their parameter in `$X`. `say NAME VALUE` prints a metric.
+fn written(place: &Place, script: &str, more: &str) -> String {
+    place.write(
+        "beam.sh",
+        format!("X=$PRISM_PARAM_X\nsay() {{ echo \"{{\\\"$1\\\": $2}}\"; }}\n{script}\n"),
+    );
+    let small = "resources: {cpu: 100m, memory: 32Mi}";
+    place.write(
+        "s.yaml",
+        format!("sweep: s\nscript: beam.sh\nobjective: {{maximize: acc}}\n{small}\n{more}\n"),
+    )
+}
+
+/// A field of each beam.
+fn each(sweep: &Value, pointer: &str) -> Value {
+    beams(sweep)
+        .iter()
+        .map(|beam| beam.pointer(pointer).cloned())
+        .collect()
 }
 
 fn beams(sweep: &Value) -> &Vec<Value> {

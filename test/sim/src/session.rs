@@ -303,7 +303,7 @@ impl Server {
                         AssignedTask {
                             index,
                             attempt,
-                            results: None,
+                            input: None,
                         }
                     });
                     let tasks = each.collect();

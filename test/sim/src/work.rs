@@ -90,6 +90,8 @@ pub fn spec(number: u64) -> JobSpec {
         volumes: Vec::new(),
         time_counts: false,
         aggregate_resources: None,
+        budget: None,
+        checkpoints: None,
     }
 }
 

@@ -316,6 +316,8 @@ ops! {
     SweepResults,
     /// `POST /sweeps/{id}/cancel`
     SweepCancel,
+    /// `POST /sweeps/{id}/extend`
+    SweepExtend,
     /// `POST /sweeps/{id}/finish`
     SweepFinish,
     /// `POST /sweeps/{id}/pause`

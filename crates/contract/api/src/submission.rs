@@ -200,6 +200,48 @@ fn job(defs: &mut Definitions) -> Value {
     )
 }
 
+fn search() -> Value {
+    let hyperband = json!({
+        "resource": text("the parameter that tells a beam how much it may use"),
+        "min": count("least of it", 1), "max": count("most of it", 1),
+        "factor": count("which part goes on: one in so many", 2), "passes": count("times through all brackets", 1),
+    });
+    let population = json!({
+        "size": count("members", 2), "generations": count("beams of each member", 1),
+        "mutate": {"type": "array", "items": text("a parameter that may change")},
+    });
+    object(
+        "one way to take points; those of a list come first",
+        &[],
+        json!({
+            "grid": {"type": "boolean"},
+            "list": {"type": "array", "items": {"type": "object"}, "minItems": 1},
+            "random": count("points at random", 1),
+            "bayes": count("points, each chosen by the results before it", 1),
+            "hyperband": object("many with little of a resource, the best with more", &["resource", "max"], hyperband),
+            "population": object("population based training", &["size", "generations"], population),
+            "seed": count("the same draws for the same seed", 0),
+        }),
+    )
+}
+
+fn dimension() -> Value {
+    json!({
+        "description": "a value, a list of values, or one of choice, range, log_range, uniform and log_uniform",
+        "anyOf": [{"type": ["string", "number", "boolean", "null"]}, {"type": "array", "items": {}}, object("", &[], json!({
+            "choice": {"type": "array", "items": {}},
+            "range": {"type": "array", "items": {"type": "integer"}},
+            "log_range": {"type": "array", "items": {"type": "integer"}},
+            "uniform": {"type": "array", "items": {"type": "number"}},
+            "log_uniform": {"type": "array", "items": {"type": "number"}},
+            "steps": count("points on a grid", 1),
+            "step": {"type": "number", "description": "distance between the values of uniform"},
+            "when": {"type": "object", "description": "values of earlier parameters with which it is searched"},
+            "else": {"description": "its value in other points"},
+        }))],
+    })
+}
+
 fn sweep(defs: &mut Definitions) -> Value {
     let mut fields = batch(defs);
     let metric =
@@ -215,32 +257,19 @@ fn sweep(defs: &mut Definitions) -> Value {
             "first": count("lines before the first rung", 1),
         }),
     );
-    let random = object(
-        "points at random",
-        &["random"],
-        json!({"random": count("points", 1), "seed": count("the same points for the same seed", 0)}),
-    );
-    let dimension = json!({
-        "description": "a list of values, or one of choice, range, uniform and log_uniform",
-        "anyOf": [{"type": "array", "items": {}}, object("", &[], json!({
-            "choice": {"type": "array", "items": {}},
-            "range": {"type": "array", "items": {"type": "integer"}},
-            "uniform": {"type": "array", "items": {"type": "number"}},
-            "log_uniform": {"type": "array", "items": {"type": "number"}},
-            "steps": count("points on a grid", 1),
-        }))],
-    });
     let program = reference("SubmittedProgram");
     let mut aggregate = self::program();
     aggregate["properties"]["resources"] = prism_types::Resources::schema(defs);
     let more = json!({
         "sweep": name("its name"),
         "runners": {"type": "object", "additionalProperties": program, "description": "runners by name"},
-        "space": {"type": "object", "additionalProperties": dimension, "description": "parameters by name"},
-        "search": {"anyOf": [{"type": "string", "enum": ["grid"]}, random]},
+        "space": {"type": "object", "additionalProperties": dimension(), "description": "parameters by name"},
+        "search": {"anyOf": [{"type": "string", "enum": ["grid"]}, search()]},
+        "budget": duration("time of the whole, after which it finishes with what it has"),
+        "checkpoints": text("one of volumes, as beams see it, in which each has a place for its checkpoint"),
         "objective": object("what is best", &[], metric),
         "early_stop": object("when to give a beam up", &[], json!({
-            "halving": halving, "after": duration("time of each beam; what it has reached by then counts"),
+            "halving": halving, "hyperband": halving, "after": duration("time of each beam; what it has reached by then counts"),
         })),
         "aggregate": {"anyOf": [aggregate, command("runs over results.json")]},
     });

@@ -29,6 +29,9 @@ wire! {
         pub point: Map<String, Value>,
         /// Its runner; `main` in a sweep with one.
         pub runner: String,
+        /// The beam that it went on from, in Hyperband and population based training.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub parent: Option<u32>,
         /// How it ended.
         pub status: BeamStatus,
         /// The last JSON line it printed; `null` if none.
@@ -63,6 +66,9 @@ wire! {
         pub runner: String,
         /// `queued`, `assigned`, `running` or `retrying`.
         pub status: String,
+        /// The last line with the sweep's metric that it has printed.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub metrics: Option<Value>,
     }
 
     /// The best beam so far.
@@ -165,7 +171,7 @@ wire! {
         pub aggregate: Option<AggregateView>,
         /// Beams (and the aggregate) by state.
         pub counts: TaskCounts,
-        /// Whether `completed` and `pending` leave beams out because there are too many; `GET /jobs/{id}/results` has them all.
+        /// Whether `completed` and `pending` are left empty, as `?summary` asks.
         pub truncated: bool,
         /// Why it did not complete.
         pub reason: Option<Reason>,

@@ -339,6 +339,20 @@ pub const ROUTES: &[Route] = &[
     )
     .answers(json::<SweepView>()),
     post(
+        Op::SweepExtend,
+        "/api/v1/sweeps/{id}/extend",
+        Noun::Sweeps,
+        "add the points that it lacks of the sweep in the body; what it has computed stays",
+    )
+    .query(&[
+        WITHIN,
+        param("points", ParamKind::Integer(100_000), "so many more of its own search, in place of a body"),
+        param("exact", ParamKind::Flag, "refuse unless the body has all its points, and run again what did not complete"),
+    ])
+    .large()
+    .takes(Payload::Spec("sweep"))
+    .answers(json::<SweepView>()),
+    post(
         Op::SweepFinish,
         "/api/v1/sweeps/{id}/finish",
         Noun::Sweeps,

@@ -160,8 +160,8 @@ pub struct AssignedTask {
     pub index: u32,
     /// Attempt, from 1.
     pub attempt: u32,
-    /// `results.json` for an aggregate.
-    pub results: Option<Blob>,
+    /// What only the leader knows, as JSON: `results.json` for an aggregate, and for a beam what a search that learns has chosen.
+    pub input: Option<Blob>,
 }
 
 /// Why the control plane stops a task.

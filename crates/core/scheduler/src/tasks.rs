@@ -88,7 +88,9 @@ fn plan_class<'a>(
     }
     for share in class.iter_mut() {
         widen(pool, share, u32::MAX, left);
-        if !quotas.gives_way(share.job) {
+        // A point that is chosen ahead learns nothing from those that end meanwhile.
+        let learns = share.job.spec().sweep().is_some_and(|sweep| sweep.learns());
+        if !quotas.gives_way(share.job) && !learns {
             send_ahead(pool, share, left);
         }
     }

@@ -56,6 +56,16 @@ fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
         "env_vars" | "environment" | "variables" => "env",
         "dependencies" | "depends_on" | "needs" => "after",
         "max_retries" | "retry" => "retries",
+        "parameters" | "param_space" | "search_space" => "space",
+        "method" | "sampler" | "search_alg" | "num_samples" | "n_trials" | "run_cap" => "search",
+        "early_terminate" | "pruner" | "scheduler" => "early_stop",
+        "metric" => "objective",
+        "program" => "script",
+        "time_budget_s" => "budget",
+        "values" => "choice",
+        "tpe" => "bayes",
+        "pbt" => "population",
+        "asha" => "halving",
         "args" | "cmd" | "run" => "command",
         _ => return None,
     };
@@ -391,6 +401,10 @@ impl<'p> Cursor<'p> {
                     && number(text).is_some()
                     && serde_json::from_str::<serde_json::Number>(text).is_ok() =>
             {
+                Ok(text.to_string())
+            }
+            // A seed of 128 bits.
+            Value::Number(text) if text.len() <= 64 && text.bytes().all(|b| b.is_ascii_digit()) => {
                 Ok(text.to_string())
             }
             Value::Number(text) => whole(text)

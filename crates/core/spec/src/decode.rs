@@ -4,6 +4,8 @@ mod common;
 mod files;
 mod job;
 mod sandbox;
+mod search;
+mod space;
 mod spaced;
 mod sweep;
 mod volumes;

@@ -253,9 +253,19 @@ fn sweep(
 }
 
 fn check_placeholders(command: &[String], work: &SweepWork, at: &Spot) -> Result<(), SpecError> {
-    let names: Vec<&str> = work.space.iter().map(|(name, _)| name.as_str()).collect();
+    let parameters = work.parameters();
+    let names: Vec<&str> = parameters.iter().map(String::as_str).collect();
+    let optional = work
+        .plan()
+        .map(|plan| plan.optional(&work.space))
+        .unwrap_or_default();
     for arg in command {
         placeholder::check(arg, &names).map_err(|m| at.error(m))?;
+        if let Some(name) = placeholder::names(arg).find(|name| optional.contains(name)) {
+            return Err(at.error(format!(
+                "the command has {{{name}}}, which some points lack: give it a value for those (`else` beside `when`; for a list, in `space`), or pass what each has with {{args}}"
+            )));
+        }
     }
     fits(command, at, |name| {
         let (_, dimension) = work.space.iter().find(|(known, _)| known == name)?;

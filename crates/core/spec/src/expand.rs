@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use crate::job::{FileSpec, JobSpec, Work};
 use crate::placeholder::fill;
-use crate::points::{Picked, Point};
+use crate::points::Point;
+use crate::search::Chosen;
 use crate::shell_line;
-use crate::sweep::{Runner, SweepWork};
 
 /// The working directory of every task.
 pub const TASK_DIR: &str = "/work";
@@ -55,6 +55,17 @@ pub struct InlineFile {
 impl JobSpec {
     /// The task of an index, or `None` beyond the last. `attempt` counts from 1.
     pub fn command_of(&self, index: u32, job: JobId, attempt: u32) -> Option<TaskCommand<'_>> {
+        self.command_with(index, job, attempt, None)
+    }
+
+    /// The same with the point that was chosen for it, which a beam of a search that learns needs.
+    pub fn command_with(
+        &self,
+        index: u32,
+        job: JobId,
+        attempt: u32,
+        chosen: Option<&Chosen>,
+    ) -> Option<TaskCommand<'_>> {
         let mut task = match &self.work {
             Work::Array { command, count } => {
                 let index = Some(index).filter(|i| i < count)?;
@@ -72,7 +83,7 @@ impl JobSpec {
                 }
                 task
             }
-            Work::Sweep(sweep) => self.sweep_task(sweep, index)?,
+            Work::Sweep(sweep) => self.sweep_task(sweep, job, index, chosen)?,
         };
         let own = [
             ("PRISM_JOB_ID", job.to_string()),
@@ -94,7 +105,7 @@ impl JobSpec {
         Some(task)
     }
 
-    fn base(&self, argv: Vec<String>) -> TaskCommand<'_> {
+    pub(crate) fn base(&self, argv: Vec<String>) -> TaskCommand<'_> {
         let mut env = vec![
             ("PATH".to_owned(), TASK_PATH.to_owned()),
             ("HOME".to_owned(), TASK_DIR.to_owned()),
@@ -128,71 +139,10 @@ impl JobSpec {
         }
         task
     }
-
-    fn sweep_task<'a>(&'a self, sweep: &'a SweepWork, index: u32) -> Option<TaskCommand<'a>> {
-        if sweep.is_aggregate(index) {
-            let aggregate = sweep.aggregate.as_ref()?;
-            let mut task = self.base(aggregate.command.clone());
-            for (name, value) in of_its_share(self.resources_of(index).cpu) {
-                if !self.env.contains_key(&name) {
-                    set(&mut task.env, &name, value);
-                }
-            }
-            add_files(&mut task.files, &aggregate.files);
-            return Some(task);
-        }
-        let (point_index, runner_index) = sweep.beam(index)?;
-        let runner = sweep.runners.get(usize::try_from(runner_index).ok()?)?;
-        let point = sweep.picked(point_index)?;
-        Some(self.beam_task(runner, &point, index))
-    }
-
-    fn beam_task<'a>(
-        &'a self,
-        runner: &'a Runner,
-        point: &[(String, Picked)],
-        index: u32,
-    ) -> TaskCommand<'a> {
-        let value = |name: &str| match (point.iter().find(|(n, _)| n == name), name) {
-            (Some((_, value)), _) => Some(plain_text(value)),
-            (None, "index") => Some(index.to_string()),
-            (None, "runner") => Some(runner.name.clone()),
-            (None, _) => None,
-        };
-        let argv = filled(&runner.command, true, value);
-        let mut task = self.base(argv);
-        add_files(&mut task.files, &runner.files);
-        let params = params_json(point);
-        set(&mut task.env, "PRISM_RUNNER", runner.name.clone());
-        for (name, value) in point {
-            let name = format!("PRISM_PARAM_{}", name.to_ascii_uppercase());
-            set(&mut task.env, &name, plain_text(value));
-        }
-        set(&mut task.env, "PRISM_PARAMS", params.clone());
-        task.inline_files.push(InlineFile {
-            path: "params.json".to_owned(),
-            content: (params + "\n").into_bytes(),
-            mode: 0o644,
-        });
-        task
-    }
-}
-
-impl SweepWork {
-    /// The point and the runner of a beam, or `None` if the index is no beam.
-    pub fn beam(&self, index: u32) -> Option<(u32, u32)> {
-        let runners = u32::try_from(self.runners.len()).ok().filter(|n| *n > 0)?;
-        (index < self.beam_count()).then_some((index / runners, index % runners))
-    }
-
-    /// Whether a task is the aggregate.
-    pub fn is_aggregate(&self, index: u32) -> bool {
-        self.aggregate_index() == Some(index)
-    }
 }
 
 /// A command with values in place of their names.
-fn filled(
+pub(crate) fn filled(
     command: &[String],
     strict: bool,
     value: impl Fn(&str) -> Option<String> + Copy,
@@ -210,32 +160,6 @@ pub fn point_json(point: &Point) -> Value {
     Value::Object(point.iter().cloned().collect())
 }
 
-impl SweepWork {
-    /// The point of an index as a JSON object, each number as the file has it.
-    pub fn point_text(&self, index: u32) -> Option<String> {
-        self.picked(index).map(|point| params_json(&point))
-    }
-}
-
-/// The same as text, each number as the file has it.
-fn params_json(point: &[(String, Picked)]) -> String {
-    let each = point.iter().map(|(name, picked)| {
-        let value = picked.written.clone();
-        let value = value.unwrap_or_else(|| picked.value.to_string());
-        format!("{}:{value}", Value::from(name.as_str()))
-    });
-    format!("{{{}}}", each.collect::<Vec<_>>().join(","))
-}
-
-/// A value for a command line or variable: texts without quotes, numbers as the file has them.
-fn plain_text(picked: &Picked) -> String {
-    match (&picked.written, &picked.value) {
-        (Some(written), _) => written.clone(),
-        (None, Value::String(text)) => text.clone(),
-        (None, other) => other.to_string(),
-    }
-}
-
 /// How programs are told of so many processors: they would begin a thread for each of the machine's, and these wait for each other while
 /// the limit holds them back.
 pub fn of_its_share(cpu: MilliCpu) -> impl Iterator<Item = (String, String)> {
@@ -246,15 +170,9 @@ pub fn of_its_share(cpu: MilliCpu) -> impl Iterator<Item = (String, String)> {
         .map(move |name| ((*name).to_owned(), many.to_string()))
 }
 
-fn set(env: &mut Vec<(String, String)>, name: &str, value: String) {
+pub(crate) fn set(env: &mut Vec<(String, String)>, name: &str, value: String) {
     match env.iter_mut().find(|(n, _)| n == name) {
         Some((_, old)) => *old = value,
         None => env.push((name.to_owned(), value)),
     }
-}
-
-/// A program's own files take the place of shared ones of the same path.
-fn add_files<'a>(files: &mut Vec<&'a FileSpec>, own: &'a [FileSpec]) {
-    files.retain(|f| own.iter().all(|o| o.path != f.path));
-    files.extend(own);
 }

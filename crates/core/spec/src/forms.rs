@@ -5,15 +5,20 @@ use std::borrow::Cow;
 use prism_types::without_last;
 use serde::Deserializer;
 
-use crate::JobSpec;
+use crate::beam::ARGS;
+use crate::{EarlyStop, JobSpec, SweepWork, placeholder};
 
 impl JobSpec {
     /// How many there are. The first ends before `single_instance`.
-    pub const FORMS: u8 = 7;
+    pub const FORMS: u8 = 9;
 
     /// The earliest form that says all of it.
     pub fn form(&self) -> u8 {
-        if self.aggregate_resources.is_some() {
+        if self.checkpoints.is_some() || self.sweep().is_some_and(needs_ninth) {
+            9
+        } else if self.budget.is_some() {
+            8
+        } else if self.aggregate_resources.is_some() {
             7
         } else if self.time_counts {
             6
@@ -43,7 +48,8 @@ impl JobSpec {
         if self.form() <= form {
             return Some(Cow::Borrowed(self));
         }
-        let cannot = form < 7 && self.aggregate_resources.is_some()
+        let cannot = self.form() >= 9
+            || form < 7 && self.aggregate_resources.is_some()
             || form < 5 && !self.volumes.is_empty()
             || form < 2 && self.single_instance;
         (!cannot).then(|| {
@@ -52,6 +58,7 @@ impl JobSpec {
             told.grace = self.grace.filter(|_| form >= 3);
             // Only who decides has to know it.
             told.time_counts &= form >= 6;
+            told.budget = None;
             Cow::Owned(told)
         })
     }
@@ -63,4 +70,17 @@ impl JobSpec {
     pub fn read<'de, D: Deserializer<'de>>(form: u8, from: D) -> Result<Self, D::Error> {
         without_last(from, usize::from(Self::FORMS.saturating_sub(form)))
     }
+}
+
+/// Whether a sweep has a search, rule or name that those cannot read who know earlier forms only.
+fn needs_ninth(sweep: &SweepWork) -> bool {
+    let words = sweep.runners.iter().flat_map(|runner| &runner.command);
+    let mut names = sweep.space.iter().map(|(name, _)| name);
+    let has_args = words
+        .flat_map(|word| placeholder::names(word))
+        .any(|name| name == ARGS);
+    sweep.plan().is_some()
+        || matches!(sweep.early_stop, Some(EarlyStop::Hyperband(_)))
+        || has_args && names.clone().all(|name| name != ARGS)
+        || names.any(|name| !placeholder::is_word(name))
 }

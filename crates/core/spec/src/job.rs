@@ -68,6 +68,12 @@ pub struct JobSpec {
     /// What the aggregate of a sweep is given, if that is not what each beam is.
     #[serde(default)]
     pub aggregate_resources: Option<Resources>,
+    /// A sweep finishes with what it has, so long after its first beam was placed.
+    #[serde(default)]
+    pub budget: Option<Millis>,
+    /// The folder, as beams see it, in which each has a place for its checkpoint.
+    #[serde(default)]
+    pub checkpoints: Option<String>,
 }
 
 /// A folder or file of the machine that a task runs on.
@@ -234,6 +240,8 @@ impl JobSpec {
             volumes: self.volumes.clone(),
             time_counts: self.time_counts,
             aggregate_resources: self.aggregate_resources,
+            budget: self.budget,
+            checkpoints: self.checkpoints.clone(),
         }
     }
 

@@ -5,6 +5,8 @@
 
 #![forbid(unsafe_code)]
 
+mod beam;
+mod best;
 mod contents;
 mod cursor;
 mod decode;
@@ -24,12 +26,15 @@ mod random;
 mod results;
 mod sandbox;
 mod script;
+mod search;
 mod shell_line;
 mod stdin;
 mod sweep;
 mod tree;
+mod values;
 mod wire;
 
+pub use best::BestRef;
 pub use contents::NO_LINES;
 pub use document::{Document, parse_file};
 pub use draft::{Draft, Submission, Wanted};
@@ -41,11 +46,12 @@ pub use job::{
 pub use lines::Lines;
 pub use output::{
     Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_object, last_with,
-    number,
+    nearest_metric, number,
 };
 pub use points::Point;
-pub use results::{BeamRow, Columns, TooWide, row_json};
+pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
+pub use search::{Chooser, Chosen, Condition, Hyperband, Keep, Method, Plan, Population};
 pub use stdin::too_large;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,

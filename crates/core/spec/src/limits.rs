@@ -60,6 +60,12 @@ pub const AFTER_MAX: usize = 256;
 pub const CPU_MAX: MilliCpu = MilliCpu(4_096_000);
 /// Most points of a sweep.
 pub const POINTS_MAX: u32 = 1_000_000;
+/// Most points of a sweep that keeps each of them: one with a list or conditions, and one that was extended.
+pub const PLANNED_MAX: usize = 100_000;
+/// What those may take as JSON, in bytes.
+pub const PLANNED_BYTES_MAX: usize = 16 << 20;
+/// Most beams of a search that learns.
+pub const LEARNED_MAX: u32 = 10_000;
 /// Most parameters of a search space.
 pub const PARAMETERS_MAX: usize = 256;
 /// Most values of one choice.

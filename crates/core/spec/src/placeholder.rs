@@ -3,7 +3,7 @@
 use prism_types::nearest;
 
 /// Words that sweeps know besides their parameters.
-pub(crate) const SWEEP_WORDS: [&str; 2] = ["index", "runner"];
+pub(crate) const SWEEP_WORDS: [&str; 3] = ["index", "runner", crate::beam::ARGS];
 
 /// One piece of a text.
 pub(crate) enum Piece<'a> {
@@ -54,12 +54,25 @@ pub(crate) fn pieces(text: &str) -> impl Iterator<Item = Piece<'_>> {
 /// The name of a text that starts with `{name}`.
 fn name_in(text: &str) -> Option<&str> {
     let inner = text.strip_prefix('{')?;
-    let end = inner.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?;
+    let end = inner.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
     let name = &inner[..end];
     let ok = inner[end..].starts_with('}')
-        && !name.is_empty()
-        && !name.starts_with(|c: char| c.is_ascii_digit());
+        && (name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            || name.contains(crate::best::BEST));
     ok.then_some(name)
+}
+
+/// Whether a name is one word. Others in braces, such as `{args.lr}` of Python, are ours only where they have a value.
+pub(crate) fn is_word(name: &str) -> bool {
+    !name.contains(['.', '-'])
+}
+
+/// The names in braces that a text has.
+pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
+    pieces(text).filter_map(|piece| match piece {
+        Piece::Name(name) => Some(name),
+        Piece::Text(_) | Piece::Escaped(_) => None,
+    })
 }
 
 /// Puts values in. A name without a value stays as it is; with `strict` escapes are undone for every name.
@@ -75,7 +88,7 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
                 Some(value) => out.push_str(&value),
                 None => out.extend(["{", name, "}"]),
             },
-            Piece::Escaped(name) if strict || value(name).is_some() => {
+            Piece::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
                 out.extend(["{", name, "}"]);
             }
             Piece::Escaped(name) => out.extend(["{{", name, "}}"]),
@@ -96,9 +109,10 @@ pub(crate) fn length(text: &str, value: impl Fn(&str) -> Option<usize>) -> usize
 
 /// Refuses a placeholder that is none of a sweep's parameters.
 pub(crate) fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
-    for piece in pieces(text) {
-        let Piece::Name(name) = piece else { continue };
-        if parameters.contains(&name) || SWEEP_WORDS.contains(&name) {
+    for name in names(text) {
+        let longer = parameters.iter().copied().filter(|known| !is_word(known));
+        let is_foreign = !is_word(name) && nearest(name, longer).is_none();
+        if parameters.contains(&name) || SWEEP_WORDS.contains(&name) || is_foreign {
             continue;
         }
         let known = || parameters.iter().copied().chain(SWEEP_WORDS);

@@ -4,123 +4,171 @@ use serde_json::Value;
 
 use crate::random::{Random, exp, ln, shuffled};
 use crate::sweep::{Dimension, Search, SweepWork};
+use crate::values::{self, Values};
 
 /// One value for each parameter, in the order of the file.
 pub type Point = Vec<(String, Value)>;
 
-/// A value, and how the file has it where that says more: `3.10` is a version.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Picked {
-    pub(crate) value: Value,
-    pub(crate) written: Option<String>,
-}
-
-impl From<Value> for Picked {
-    fn from(value: Value) -> Self {
-        Self {
-            value,
-            written: None,
-        }
-    }
-}
+/// Parameters by name, in the order of the file.
+pub(crate) type Space = [(String, Dimension)];
 
 impl SweepWork {
-    /// The point of an index, or `None` beyond the last.
+    /// The point of an index; `None` beyond the last, and in a search that learns, whose points are in the state.
     pub fn point(&self, index: u32) -> Option<Point> {
-        let picked = self.picked(index)?.into_iter();
-        Some(picked.map(|(name, picked)| (name, picked.value)).collect())
+        let each = self.values(index)?.into_iter();
+        Some(each.map(|(name, text)| (name, value_of(&text))).collect())
     }
 
-    /// The same with values as they were written.
-    pub(crate) fn picked(&self, index: u32) -> Option<Vec<(String, Picked)>> {
+    /// The same as a JSON object, each number as the file has it.
+    pub fn point_text(&self, index: u32) -> Option<String> {
+        self.values(index).map(|point| values::object(&point))
+    }
+
+    pub(crate) fn values(&self, index: u32) -> Option<Values> {
         if index >= self.point_count() {
             return None;
         }
-        let index = u64::from(index);
-        Some(match self.search {
-            Search::Grid => self.grid_point(index),
-            Search::Random { seed, .. } => match self.finite() {
-                // Without repeats, as long as there are points left.
-                Some(all) => self.grid_point(shuffled(index % all, all, seed)),
-                None => {
-                    let mut random = Random::new(seed, index);
-                    let draw =
-                        |(name, d): &(String, Dimension)| (name.clone(), d.draw(&mut random));
-                    self.space.iter().map(draw).collect()
-                }
-            },
-        })
-    }
-
-    /// The number of all combinations, if every parameter has a finite number of values and all fit 63 bits.
-    fn finite(&self) -> Option<u64> {
-        self.space.iter().try_fold(1u64, |n, (_, d)| match d {
-            Dimension::Choice(_) | Dimension::Range { .. } => {
-                n.checked_mul(d.grid_len()).filter(|n| *n < 1 << 62)
-            }
-            Dimension::Uniform { .. } | Dimension::LogUniform { .. } => None,
-        })
-    }
-
-    /// A combination by its number, the last parameter changing fastest.
-    fn grid_point(&self, mut index: u64) -> Vec<(String, Picked)> {
-        let mut point = Vec::with_capacity(self.space.len());
-        for (name, dimension) in self.space.iter().rev() {
-            let n = dimension.grid_len().max(1);
-            point.push((name.clone(), dimension.at(index % n)));
-            index /= n;
+        match &self.search {
+            Search::Grid => Some(grid_point(&self.space, index.into())),
+            Search::Random { seed, .. } => Some(random_point(&self.space, *seed, index.into())),
+            Search::Planned(plan) => plan
+                .points
+                .get(index as usize)
+                .map(|text| values::values(text)),
         }
-        point.reverse();
-        point
     }
+
+    /// What is to be said at once of a random search that asks for more points than there are.
+    pub fn repeats(&self) -> Option<String> {
+        let Search::Random { points, .. } = self.search else {
+            return None;
+        };
+        let all = finite(&self.space).filter(|all| *all < u64::from(points))?;
+        Some(format!(
+            "the search asks for {points} points and the space has only {all}, so points are repeated; `search: grid` runs each once"
+        ))
+    }
+}
+
+/// The n-th point of a random search.
+pub(crate) fn random_point(space: &Space, seed: u64, index: u64) -> Values {
+    match finite(space) {
+        // Without repeats, as long as there are points left.
+        Some(all) => grid_point(space, shuffled(index % all, all, seed)),
+        None => {
+            let mut random = Random::new(seed, index);
+            let draw = |(name, d): &(String, Dimension)| (name.clone(), d.draw(&mut random));
+            space.iter().map(draw).collect()
+        }
+    }
+}
+
+/// The number of all combinations, if they are equally likely and fit 63 bits.
+pub(crate) fn finite(space: &Space) -> Option<u64> {
+    space.iter().try_fold(1u64, |n, (_, d)| match d {
+        Dimension::Choice(_) | Dimension::Range { .. } => {
+            n.checked_mul(d.grid_len()).filter(|n| *n < 1 << 62)
+        }
+        Dimension::Uniform { .. } | Dimension::LogUniform { .. } | Dimension::LogRange { .. } => {
+            None
+        }
+    })
+}
+
+/// A combination by its number, the last parameter changing fastest.
+fn grid_point(space: &Space, mut index: u64) -> Values {
+    let mut point = Vec::with_capacity(space.len());
+    for (name, dimension) in space.iter().rev() {
+        let n = dimension.grid_len().max(1);
+        point.push((name.clone(), dimension.at(index % n)));
+        index /= n;
+    }
+    point.reverse();
+    point
 }
 
 impl Dimension {
     /// The value of a place on the grid.
-    fn at(&self, i: u64) -> Picked {
-        let value = match self {
+    pub(crate) fn at(&self, i: u64) -> String {
+        match self {
             Self::Choice(values) => {
-                let i = usize::try_from(i).unwrap_or(usize::MAX);
-                return values
-                    .get(i)
-                    .map_or(Value::Null.into(), |text| picked_of(text));
+                let value = usize::try_from(i).ok().and_then(|i| values.get(i));
+                value.map_or("null", String::as_str).to_owned()
             }
             Self::Range { from, step, .. } => {
                 let i = i64::try_from(i).unwrap_or(i64::MAX);
-                Value::from(from.saturating_add(step.saturating_mul(i)))
+                from.saturating_add(step.saturating_mul(i)).to_string()
             }
-            Self::Uniform { low, high, steps } => uniform(*low, *high, part(i, steps.unwrap_or(1))),
-            Self::LogUniform { low, high, steps } => {
-                log_uniform(*low, *high, part(i, steps.unwrap_or(1)))
+            Self::LogRange { from, .. } => u64::from(*from).saturating_add(i).to_string(),
+            Self::Uniform { steps, .. } | Self::LogUniform { steps, .. } => {
+                self.at_unit(part(i, steps.unwrap_or(1)))
             }
-        };
-        value.into()
+        }
     }
 
     /// A value at random.
-    fn draw(&self, random: &mut Random) -> Picked {
+    pub(crate) fn draw(&self, random: &mut Random) -> String {
         match self {
             Self::Choice(_) | Self::Range { .. } => self.at(random.below(self.grid_len().max(1))),
-            Self::Uniform { low, high, .. } => uniform(*low, *high, random.unit()).into(),
-            Self::LogUniform { low, high, .. } => log_uniform(*low, *high, random.unit()).into(),
+            _ => self.at_unit(random.unit()),
         }
     }
+
+    /// The value so far from the first to the last, from 0 to 1.
+    pub(crate) fn at_unit(&self, unit: f64) -> String {
+        match self {
+            Self::Choice(_) | Self::Range { .. } => {
+                let all = self.grid_len().max(1);
+                self.at(((unit * all as f64) as u64).min(all - 1))
+            }
+            Self::Uniform { low, high, .. } => uniform(*low, *high, unit).to_string(),
+            Self::LogUniform { low, high, .. } => log_uniform(*low, *high, unit).to_string(),
+            Self::LogRange { from, to } => {
+                let (low, high) = log_ends(*from, *to);
+                let value = exp(low + (high - low) * unit).round() as u32;
+                value.max(*from).min(*to).to_string()
+            }
+        }
+    }
+
+    /// The reverse: below 0 or above 1 for a number beyond its ends, and `None` for what it can never be.
+    pub(crate) fn unit_of(&self, value: &str) -> Option<f64> {
+        let number = value.parse::<f64>().ok();
+        let log = || number.filter(|n| *n > 0.0).map(ln);
+        let (x, (low, high)) = match self {
+            Self::Choice(all) => {
+                let place = all.iter().position(|known| known == value)?;
+                (place as f64 + 0.5, (0.0, all.len() as f64))
+            }
+            Self::Range { from, step, .. } => {
+                let place = (number? - *from as f64) / *step as f64;
+                (place + 0.5, (0.0, self.grid_len() as f64))
+            }
+            Self::Uniform { low, high, .. } => (number?, (*low, *high)),
+            Self::LogUniform { low, high, .. } => (log()?, (ln(*low), ln(*high))),
+            Self::LogRange { from, to } => (log()?, log_ends(*from, *to)),
+        };
+        Some((x - low) / (high - low)).filter(|unit| unit.is_finite())
+    }
+
+    /// Whether neighbours are alike: numbers in their order are, names are not.
+    pub(crate) fn is_ordered(&self) -> bool {
+        let Self::Choice(values) = self else {
+            return true;
+        };
+        let numbers: Option<Vec<f64>> = values.iter().map(|v| v.parse().ok()).collect();
+        numbers.is_some_and(|n| n.len() > 2 && (n.is_sorted() || n.iter().rev().is_sorted()))
+    }
+}
+
+/// Logarithms of the ends of all that is rounded to these whole numbers.
+fn log_ends(from: u32, to: u32) -> (f64, f64) {
+    (ln(f64::from(from.max(1)) - 0.5), ln(f64::from(to) + 0.5))
 }
 
 /// The value of a choice that is kept as JSON text.
 pub(crate) fn value_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text))
-}
-
-/// The same, with the text where a number is written in another way than JSON has it.
-pub(crate) fn picked_of(text: &str) -> Picked {
-    let value = value_of(text);
-    let has_numbers = value.is_number() || value.is_array();
-    let canonical = has_numbers.then(|| value.to_string());
-    let written = canonical
-        .filter(|number| number != text)
-        .map(|_| text.to_owned());
-    Picked { value, written }
 }
 
 /// How far step `i` of so many is from the first to the last.

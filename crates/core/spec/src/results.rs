@@ -1,14 +1,16 @@
 //! The results of a sweep as JSON and as rows of CSV. Points and results stay the text that they are, so that no number is changed: `3.10` is a
 //! version, and a seed may have 128 bits. Pure rendering; the gateway and the control plane bring the rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde::de::IgnoredAny;
-use serde_json::{Deserializer, Value};
+use serde_json::Value;
+
+use crate::values::{fields, plain};
+use crate::{Chosen, SweepWork};
 
 /// One beam and what became of it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct BeamRow {
     /// Index of its task.
     pub index: u32,
@@ -24,6 +26,24 @@ pub struct BeamRow {
     pub result: Option<Arc<str>>,
 }
 
+impl SweepWork {
+    /// A beam of which nothing is known yet; `None` for another task. In a search that learns its point is empty until one is `chosen`.
+    pub fn row(&self, index: u32, chosen: Option<&Chosen>) -> Option<BeamRow> {
+        let (number, runner) = self.beam(index)?;
+        let point = chosen
+            .map(|c| c.point.to_string())
+            .or_else(|| self.point_text(number));
+        Some(BeamRow {
+            index,
+            runner: self.runners.get(runner as usize)?.name.clone(),
+            point: point.unwrap_or_else(|| "{}".to_owned()),
+            ..BeamRow::default()
+        })
+    }
+}
+
+/// Columns that are neither parameters nor results.
+const OWN: [&str; 4] = ["index", "runner", "status", "reason"];
 /// Most columns of one table. A result has at most 64 KiB, so that few sweeps come near it.
 const COLUMNS_MAX: usize = 10_000;
 
@@ -64,6 +84,23 @@ impl Columns {
         columns
     }
 
+    /// Those of rows that are all known.
+    pub fn fixed(
+        parameters: Vec<String>,
+        fields: Vec<String>,
+        has_runners: bool,
+        has_reasons: bool,
+    ) -> Self {
+        Self {
+            known: fields.iter().cloned().collect(),
+            runner: None,
+            parameters,
+            fields,
+            has_runners,
+            has_reasons,
+        }
+    }
+
     fn add<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
         for name in names {
             if !self.known.contains(name) {
@@ -91,7 +128,7 @@ impl Columns {
 
     /// The first line. A field of a result that has the name of another column is told apart from it.
     pub fn header(&self) -> String {
-        let mut taken: BTreeSet<&str> = ["index", "runner", "status", "reason"].into();
+        let mut taken: BTreeSet<&str> = OWN.into();
         taken.extend(self.parameters.iter().map(String::as_str));
         let named = |field: &String| {
             let mut name = field.clone();
@@ -102,7 +139,14 @@ impl Columns {
         };
         let mut cells = vec!["index".to_owned()];
         cells.extend(self.has_runners.then(|| "runner".to_owned()));
-        cells.extend(self.parameters.iter().cloned());
+        cells.extend(
+            self.parameters
+                .iter()
+                .map(|name| match OWN.contains(&&**name) {
+                    true => format!("point.{name}"),
+                    false => name.clone(),
+                }),
+        );
         cells.push("status".to_owned());
         cells.extend(self.fields.iter().map(named));
         cells.extend(self.has_reasons.then(|| "reason".to_owned()));
@@ -112,9 +156,8 @@ impl Columns {
     /// The line of a row.
     pub fn row(&self, row: &BeamRow) -> String {
         let of = |object: &str, names: &[String]| {
-            let fields = fields(object);
-            let value = |name: &String| fields.iter().rev().find(|(n, _)| n == name);
-            let cell = |name| value(name).map_or(String::new(), |(_, text)| cell(text));
+            let fields: BTreeMap<String, &str> = fields(object).into_iter().collect();
+            let cell = |name| fields.get(name).map_or(String::new(), |text| cell(text));
             names.iter().map(cell).collect::<Vec<_>>()
         };
         let mut cells = vec![row.index.to_string()];
@@ -130,61 +173,33 @@ impl Columns {
     }
 }
 
-/// By RFC 4180: lines end with CR LF, and cells with a comma, quote or line end are quoted.
+/// By RFC 4180, lines end with CR LF.
 fn line(cells: &[String]) -> String {
-    let quoted = cells
-        .iter()
-        .map(|cell| match cell.contains([',', '"', '\r', '\n']) {
-            true => format!("\"{}\"", cell.replace('"', "\"\"")),
-            false => cell.clone(),
-        });
-    quoted.collect::<Vec<_>>().join(",") + "\r\n"
+    let cells: Vec<String> = cells.iter().map(|cell| csv_cell(cell)).collect();
+    cells.join(",") + "\r\n"
+}
+
+/// A text as a cell of CSV: in quotes if it has a comma, quote or line end, and behind an apostrophe if a spreadsheet would run it.
+pub fn csv_cell(text: &str) -> String {
+    // Numbers and flags begin with a sign too, and call nothing.
+    let calls = text.starts_with(['+', '-', '@']) && text.contains(['(', '|', '!']);
+    let mark = if calls || text.starts_with('=') {
+        "'"
+    } else {
+        ""
+    };
+    match text.contains([',', '"', '\r', '\n']) {
+        true => format!("\"{mark}{}\"", text.replace('"', "\"\"")),
+        false => format!("{mark}{text}"),
+    }
 }
 
 /// A JSON value in a cell: texts without quotes, nothing for null, and all else as it is.
 fn cell(json: &str) -> String {
     match json {
         "null" => String::new(),
-        text if text.starts_with('"') => serde_json::from_str(text).unwrap_or_default(),
-        other => other.to_owned(),
+        other => plain(other),
     }
-}
-
-/// The fields of a JSON object, each value as its text; none where it is no object.
-fn fields(object: &str) -> Vec<(String, &str)> {
-    let mut found = Vec::new();
-    let Some(mut rest) = object.trim_start().strip_prefix('{') else {
-        return found;
-    };
-    loop {
-        let mut names = Deserializer::from_str(rest).into_iter::<String>();
-        let Some(Ok(name)) = names.next() else {
-            return found;
-        };
-        let after = rest[names.byte_offset()..].trim_start();
-        let Some(after) = after.strip_prefix(':').map(str::trim_start) else {
-            return found;
-        };
-        // A number ends where the stream of values would want a space.
-        let length = length_of(after);
-        found.push((name, after[..length].trim_end()));
-        match after[length..].trim_start().strip_prefix(',') {
-            Some(next) => rest = next,
-            None => return found,
-        }
-    }
-}
-
-/// How long the value is with which a text begins.
-fn length_of(text: &str) -> usize {
-    if text.starts_with(['{', '[', '"']) {
-        let mut values = Deserializer::from_str(text).into_iter::<IgnoredAny>();
-        return match values.next() {
-            Some(Ok(_)) => values.byte_offset(),
-            _ => text.len(),
-        };
-    }
-    text.find([',', '}']).unwrap_or(text.len())
 }
 
 /// A row as clients and aggregates see it: `{index, runner, point, status, result, reason}`.

@@ -5,7 +5,7 @@
 mod document;
 mod place;
 
-use crate::placeholder::{Piece, pieces};
+use crate::placeholder::{Piece, is_word, pieces};
 use place::Place;
 
 /// Each word of a value in quotes where it needs some. JSON is one.
@@ -47,6 +47,12 @@ fn split(value: &str) -> Option<Vec<String>> {
     Some(out)
 }
 
+/// The value that has these words.
+pub(crate) fn joined(words: impl Iterator<Item = String>) -> String {
+    let each = words.map(|word| quoted(&word).replace("'\\''", "'\"'\"'"));
+    each.collect::<Vec<_>>().join(" ")
+}
+
 fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "_-./:=,+@%^".contains(c);
     match !word.is_empty() && word.chars().all(plain) {
@@ -71,7 +77,7 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
                 Some(value) => place.value(&value),
                 None => place.text(&format!("{{{name}}}")),
             },
-            Piece::Escaped(name) if strict || value(name).is_some() => {
+            Piece::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
                 place.text(&format!("{{{name}}}"));
             }
             Piece::Escaped(name) => place.text(&format!("{{{{{name}}}}}")),

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::FileSpec;
+use crate::{FileSpec, Plan};
 
-/// The work of a sweep. Beam `i` is point `i / runners` run by runner `i % runners`; the aggregate, if any, is the last task.
+/// The work of a sweep. Beam `i` is point `i / runners` run by runner `i % runners`; the aggregate, if any, is the task after them, and
+/// keeps its number when beams are added.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SweepWork {
     /// What runs each point; at least one. A sweep with a plain `script:` or `command:` has one, named `main`.
@@ -64,10 +65,17 @@ pub enum Dimension {
         /// Points on a grid; `None`: no grid over it.
         steps: Option<u32>,
     },
+    /// Whole numbers, both ends included, drawn evenly in the logarithm.
+    LogRange {
+        /// Lowest, at least 1.
+        from: u32,
+        /// Highest.
+        to: u32,
+    },
 }
 
 /// How points are taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Search {
     /// Every combination, the last parameter changing fastest.
     Grid,
@@ -78,6 +86,8 @@ pub enum Search {
         /// Seed.
         seed: u64,
     },
+    /// Points that do not follow from their number alone.
+    Planned(Box<Plan>),
 }
 
 /// Which way is better.
@@ -104,6 +114,30 @@ pub struct Objective {
 pub enum EarlyStop {
     /// Successive halving.
     Halving(Halving),
+    /// Asynchronous Hyperband: the same in brackets, of which each begins to compare one rung later than the one before.
+    Hyperband(Halving),
+}
+
+impl EarlyStop {
+    /// The metric and the rungs.
+    pub fn halving(&self) -> &Halving {
+        let (Self::Halving(halving) | Self::Hyperband(halving)) = self;
+        halving
+    }
+
+    /// The bracket of a beam, which is also the first rung at which it can be stopped. Each bracket has `1/factor` as many beams as the
+    /// one before, so that all take about the same time.
+    pub fn bracket(&self, beam: u32) -> u32 {
+        let Self::Hyperband(h) = self else { return 0 };
+        // Scrambled, or a grid would have one value of its last parameter in each.
+        let mut draw = crate::random::mix(u64::from(beam) + 1);
+        let (factor, mut bracket) = (u64::from(h.factor.max(2)), 0);
+        while bracket + 1 < h.rounds && draw.is_multiple_of(factor) {
+            draw /= factor;
+            bracket += 1;
+        }
+        bracket
+    }
 }
 
 /// Asynchronous successive halving, the stopping variant (Li et al., "A System for Massively Parallel Hyperparameter
@@ -135,8 +169,9 @@ pub struct Aggregate {
 impl SweepWork {
     /// Number of points.
     pub fn point_count(&self) -> u32 {
-        match self.search {
-            Search::Random { points, .. } => points,
+        match &self.search {
+            Search::Random { points, .. } => *points,
+            Search::Planned(plan) => plan.point_count(),
             Search::Grid => {
                 let all = self
                     .space
@@ -155,7 +190,62 @@ impl SweepWork {
 
     /// Index of the aggregate's task, if there is one.
     pub fn aggregate_index(&self) -> Option<u32> {
-        self.aggregate.as_ref().map(|_| self.beam_count())
+        self.aggregate.as_ref()?;
+        let kept = self.plan().and_then(|plan| plan.aggregate_at);
+        Some(kept.unwrap_or_else(|| self.beam_count()))
+    }
+
+    /// Whether a task is the aggregate.
+    pub fn is_aggregate(&self, index: u32) -> bool {
+        self.aggregate_index() == Some(index)
+    }
+
+    /// The point and the runner of a task, or `None` if it is no beam.
+    pub fn beam(&self, index: u32) -> Option<(u32, u32)> {
+        let runners = u32::try_from(self.runners.len()).ok().filter(|n| *n > 0)?;
+        let beam = match self.aggregate_index() {
+            Some(aggregate) if index == aggregate => return None,
+            Some(aggregate) if index > aggregate => index - 1,
+            _ => index,
+        };
+        (beam < self.beam_count()).then_some((beam / runners, beam % runners))
+    }
+
+    /// The task that is the n-th beam.
+    pub fn task_of(&self, beam: u32) -> u32 {
+        beam + u32::from(self.aggregate_index().is_some_and(|a| beam >= a))
+    }
+
+    /// Its plan, if it is more than a grid or a random search.
+    pub fn plan(&self) -> Option<&Plan> {
+        match &self.search {
+            Search::Planned(plan) => Some(plan),
+            Search::Grid | Search::Random { .. } => None,
+        }
+    }
+
+    /// Whether its points are chosen by the results of earlier ones.
+    pub fn learns(&self) -> bool {
+        self.plan().is_some_and(|plan| plan.method.learns())
+    }
+
+    /// The names that its points have.
+    pub fn parameters(&self) -> Vec<String> {
+        match self.plan() {
+            Some(plan) => plan.parameters.clone(),
+            None => self.space.iter().map(|(name, _)| name.clone()).collect(),
+        }
+    }
+
+    /// The metric that is followed while beams run, and which way is better.
+    pub fn watched(&self) -> Option<(&str, Direction)> {
+        let rule = self.early_stop.as_ref().map(EarlyStop::halving);
+        let rule = rule.map(|h| (h.metric.as_str(), h.direction));
+        rule.or_else(|| {
+            self.objective
+                .as_ref()
+                .map(|o| (o.metric.as_str(), o.direction))
+        })
     }
 }
 
@@ -171,6 +261,7 @@ impl Dimension {
             Self::Uniform { steps, .. } | Self::LogUniform { steps, .. } => {
                 u64::from(steps.unwrap_or(0))
             }
+            Self::LogRange { from, to } => u64::from(to.saturating_sub(*from)) + 1,
         }
     }
 }

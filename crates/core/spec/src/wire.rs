@@ -1,5 +1,7 @@
 //! The form of specs in requests: the schema of the files people write, as JSON, with every file's content in it.
 
+mod search;
+
 use std::sync::Arc;
 
 use base64::Engine;
@@ -11,7 +13,7 @@ use crate::draft::{Draft, Submission};
 use crate::error::{Place, SpecError};
 use crate::job::{FileSpec, ImageRef, IsolationSpec, JobSpec, Work};
 use crate::sandbox::SandboxSpec;
-use crate::sweep::{Dimension, Direction, EarlyStop, Search, SweepWork};
+use crate::sweep::{Direction, EarlyStop, SweepWork};
 use crate::tree::{self, Language};
 use crate::{decode, limits};
 
@@ -114,27 +116,23 @@ impl Submission {
             (r.name.clone(), program)
         });
         body.insert("runners".to_owned(), Value::Object(runners.collect()));
-        let space = work
-            .space
-            .iter()
-            .map(|(name, d)| (name.clone(), dimension(d)));
-        body.insert("space".to_owned(), Value::Object(space.collect()));
-        let search = match work.search {
-            Search::Grid => json!("grid"),
-            Search::Random { points, seed } => json!({"random": points, "seed": seed}),
-        };
-        body.insert("search".to_owned(), search);
+        body.insert("space".to_owned(), search::space(work));
+        body.insert("search".to_owned(), search::search(&work.search));
         if let Some(objective) = &work.objective {
             let way = direction(objective.direction);
             body.insert("objective".to_owned(), json!({way: objective.metric}));
         }
         let mut early_stop = Map::new();
-        if let Some(EarlyStop::Halving(h)) = &work.early_stop {
+        if let Some(rule) = &work.early_stop {
+            let (name, h) = match rule {
+                EarlyStop::Halving(h) => ("halving", h),
+                EarlyStop::Hyperband(h) => ("hyperband", h),
+            };
             let halving = json!({
                 "metric": h.metric, "direction": direction(h.direction), "rounds": h.rounds,
                 "factor": h.factor, "first": h.first,
             });
-            early_stop.insert("halving".to_owned(), halving);
+            early_stop.insert(name.to_owned(), halving);
         }
         if self.spec.time_counts
             && let Some(Value::String(time)) = body.remove("timeout")
@@ -213,32 +211,13 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
         "labels": spec.labels,
         "single_instance": spec.single_instance.then_some(true),
         "grace": spec.grace.map(|t| format!("{}ms", t.0)),
+        "budget": spec.budget.map(|t| format!("{}ms", t.0)),
+        "checkpoints": spec.checkpoints,
         "file_times": (!spec.file_times.is_empty()).then_some(&spec.file_times),
         "volumes": (!spec.volumes.is_empty()).then_some(&spec.volumes),
     });
     if let Value::Object(fields) = fields {
         body.extend(fields.into_iter().filter(|(_, v)| !v.is_null()));
-    }
-}
-
-fn dimension(dimension: &Dimension) -> Value {
-    let stepped = |form: &str, low: f64, high: f64, steps: Option<u32>| match steps {
-        Some(steps) => json!({form: [low, high], "steps": steps}),
-        None => json!({form: [low, high]}),
-    };
-    match dimension {
-        Dimension::Choice(values) => {
-            let each = |text: &String| {
-                let picked = crate::points::picked_of(text);
-                let written = picked.written.map(|text| json!({"written": text}));
-                written.unwrap_or(picked.value)
-            };
-            let values: Vec<Value> = values.iter().map(each).collect();
-            json!({ "choice": values })
-        }
-        Dimension::Range { from, to, step } => json!({"range": [from, to, step]}),
-        Dimension::Uniform { low, high, steps } => stepped("uniform", *low, *high, *steps),
-        Dimension::LogUniform { low, high, steps } => stepped("log_uniform", *low, *high, *steps),
     }
 }
 

@@ -14,7 +14,7 @@ use prism_types::{
 use crate::state::{Index, Shape};
 use crate::{
     BLOCK, Block, Cell, Change, Job, JobRecord, KeyRecord, MemberRecord, Node, NodeRecord, Phase,
-    Ranges, SandboxRecord, State, TokenRecord, Usage,
+    Ranges, SandboxRecord, State, SweepRecord, TokenRecord, Usage,
 };
 
 /// How long a dead sandbox is remembered.
@@ -45,14 +45,11 @@ impl State {
                 self.jobs.insert(record.id, job);
                 self.requeue(record.id);
             }
+            Change::Spec(id, spec) => self.put_spec(*id, spec),
             Change::Job(record) => self.put_job(record),
             Change::Block { job, number, block } => self.put_block(*job, *number, block),
             Change::Lanes { job, node, lanes } => self.put_lanes(*job, *node, *lanes),
-            Change::Sweep(id, record) => {
-                if let Some(sweep) = self.jobs.get_mut(id).and_then(|j| j.sweep.as_mut()) {
-                    sweep.record = record.clone();
-                }
-            }
+            Change::Sweep(id, record) => self.put_sweep(*id, record),
             Change::Beam(id, beam, record) => {
                 if let Some(sweep) = self.jobs.get_mut(id).and_then(|j| j.sweep.as_mut()) {
                     sweep.put_beam(*beam, record.clone());
@@ -172,13 +169,42 @@ impl State {
         self.requeue(record.id);
     }
 
-    /// Puts the job into the queue or takes it out, as it is now.
+    fn put_spec(&mut self, id: JobId, spec: &Arc<prism_spec::JobSpec>) {
+        // Its place there goes by the spec.
+        self.set_queued(id, false);
+        if let Some(job) = self.jobs.get_mut(&id) {
+            job.revise(Arc::clone(spec));
+            self.index.add_blobs(spec);
+        }
+        self.requeue(id);
+    }
+
+    fn put_sweep(&mut self, id: JobId, record: &SweepRecord) {
+        if let Some(sweep) = self.jobs.get_mut(&id).and_then(|j| j.sweep.as_mut()) {
+            sweep.record = record.clone();
+        }
+        self.requeue(id);
+    }
+
+    /// Puts the job into the queue and among the timers, or takes it out, as it is now.
     fn requeue(&mut self, id: JobId) {
+        let Some(job) = self.jobs.get_mut(&id) else {
+            return;
+        };
+        let deadline = job.deadline();
+        if let Some(old) = std::mem::replace(&mut job.timer, deadline) {
+            self.index.budgets.remove(&(old, id));
+        }
+        self.index.budgets.extend(deadline.map(|at| (at, id)));
+        let waits = job.is_open() && job.ready_len() > 0;
+        self.set_queued(id, waits);
+    }
+
+    fn set_queued(&mut self, id: JobId, waits: bool) {
         let Some(job) = self.jobs.get(&id) else {
             return;
         };
         let entry = (Reverse(job.spec.priority), id);
-        let waits = job.is_open() && job.ready_len() > 0;
         // Most changes leave it where it is.
         if waits == self.index.queue.contains(&entry) {
             return;
@@ -441,6 +467,10 @@ impl Index {
         for dep in &record.waiting_for {
             self.dependents.entry(*dep).or_default().insert(id);
         }
+        self.add_blobs(spec);
+    }
+
+    fn add_blobs(&mut self, spec: &prism_spec::JobSpec) {
         for file in crate::view::files_of(spec) {
             if !self.blobs.contains(file.sha256.as_str()) {
                 self.blobs.insert(file.sha256.as_str().into());

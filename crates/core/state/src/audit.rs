@@ -165,7 +165,9 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         (Subject::Sandbox(id), namespace)
     };
     match command {
-        Command::SubmitJob(s) => (Subject::Job(s.id), Some(s.spec.namespace.clone())),
+        Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
+            (Subject::Job(s.id), Some(s.spec.namespace.clone()))
+        }
         Command::CancelJob { id }
         | Command::CancelTasks { id, .. }
         | Command::FinishSweep { id }

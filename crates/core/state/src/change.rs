@@ -37,6 +37,9 @@ pub enum Change {
     NodeRemoved(NodeId),
     /// `jobs/ID` and `specs/ID`: a new job.
     JobAdded(JobRecord, Arc<JobSpec>),
+    /// `specs/ID`: a sweep is extended, or the best of one is put into a job. Tasks that it adds are queued; the job's record and the
+    /// block that has grown follow.
+    Spec(JobId, Arc<JobSpec>),
     /// `jobs/ID`.
     Job(JobRecord),
     /// `tasks/JOB/BLOCK`.

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::old::Renewed;
-use crate::{Change, EventRecord, MetaRecord, ResultRecord, key};
+use crate::{Change, EventRecord, Finish, MetaRecord, ResultRecord, key};
 
 /// A key and its new value; `None` deletes it.
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
@@ -61,6 +61,16 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 /// A record in its second form.
 pub(crate) fn pack_renewed<T: Renewed>(value: &T) -> Vec<u8> {
     pack_as(SECOND, value)
+}
+
+/// A record whose second form has one field more: in the first unless that `says` something, so that earlier servers read it.
+fn pack_earliest<T: Renewed>(value: &T, says: bool) -> Vec<u8> {
+    if says {
+        return pack_renewed(value);
+    }
+    let mut bytes = pack(value);
+    bytes.pop();
+    bytes
 }
 
 /// A spec; its version is that of its form.
@@ -171,6 +181,7 @@ impl Change {
                 (key::job(r.id).into_bytes(), Some(pack(r))),
                 (key::spec(r.id).into_bytes(), Some(pack_spec(spec))),
             ],
+            Self::Spec(id, spec) => put(key::spec(*id), pack_spec(spec)),
             Self::Job(r) => put(key::job(r.id), pack(r)),
             Self::Block { job, number, block } => {
                 put(key::block(*job, *number), pack(&block.to_stored()))
@@ -187,8 +198,10 @@ impl Change {
                 seq,
                 records,
             } => put(key::results(*job, *block, *seq), pack(records)),
-            Self::Sweep(id, r) => put(key::sweep(*id), pack(r)),
-            Self::Beam(id, beam, r) => put(key::beam(*id, *beam), pack(r)),
+            Self::Sweep(id, r) => put(key::sweep(*id), pack_earliest(r, r.finish != Finish::No)),
+            Self::Beam(id, beam, r) => {
+                put(key::beam(*id, *beam), pack_earliest(r, r.chosen.is_some()))
+            }
             Self::Sandbox(r) => put(key::sandbox(r.id), pack(r)),
             Self::SandboxRemoved(id) => delete(key::sandbox(*id)),
             Self::Token(r) => put(key::token(r.id), pack_renewed(r)),

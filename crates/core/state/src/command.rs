@@ -112,6 +112,13 @@ pub enum Command {
         /// The sweep.
         id: JobId,
     },
+    /// Gives a sweep a spec with more in it ([`JobSpec::extended`]).
+    ExtendSweep {
+        /// The sweep's id, its next spec, and the contents of files that are new.
+        to: Submission,
+        /// Whether what did not complete runs again too.
+        retry: bool,
+    },
     /// Places nothing more of a job.
     PauseJob {
         /// The job.

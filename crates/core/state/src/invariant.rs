@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use prism_spec::JobSpec;
 use prism_types::{JobState, Name, NodeId, Resources, TaskState};
 
-use crate::decide::FINISHED;
-use crate::{Job, State, Usage};
+use crate::{Finish, Job, State, Usage};
 
 impl State {
     /// Checks every invariant that one state can show.
@@ -87,7 +86,8 @@ impl State {
         let mut counts = crate::Counts::default();
         for (_, cell) in job.cells(0) {
             counts.0[cell.state as usize] += 1;
-            if u32::from(cell.failures) > job.spec.retries + 1 {
+            // An extension may have lowered the limit since.
+            if u32::from(cell.failures) > job.spec.retries + 1 && job.spec.revision() == 0 {
                 return fail("a task failed more often than allowed");
             }
             if u32::from(cell.losses) > JobSpec::LOSSES_MAX + 1 {
@@ -103,7 +103,7 @@ impl State {
         }
         let completed = counts.of(TaskState::Completed) == job.record.tasks;
         // A sweep that was told to finish has beams that were not begun.
-        let finished = job.record.message.starts_with(FINISHED) && !completed;
+        let finished = job.finish() != Finish::No && !completed;
         if (job.record.state == JobState::Completed) != completed && !finished {
             return fail("it completed exactly when all its tasks did: does not hold");
         }

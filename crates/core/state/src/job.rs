@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::JobSpec;
-use prism_types::{JobId, NodeNo, Reason, Resources, TaskState};
+use prism_spec::{BeamRow, Chosen, JobSpec};
+use prism_types::{JobId, NodeNo, Reason, Resources, TaskState, TimeMs};
 
-use crate::{BLOCK, Block, Cell, Counts, JobRecord, Ranges, Seen, Sweep};
+use crate::{BLOCK, Block, Cell, Counts, Finish, JobRecord, Ranges, Seen, Sweep};
 
 /// A job or sweep.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,6 +27,8 @@ pub struct Job {
     pub(crate) seen: Seen,
     /// The node that was given room for the aggregate, where that needs another amount than a beam.
     pub(crate) aggregate_on: Option<NodeNo>,
+    /// Its entry among the budgets of the index.
+    pub(crate) timer: Option<TimeMs>,
 }
 
 /// Where a task is: number of its block, and offset in it.
@@ -51,7 +53,59 @@ impl Job {
             sweep,
             seen: Seen::default(),
             aggregate_on: None,
+            timer: None,
         }
+    }
+
+    /// Takes a spec with the same tasks, and perhaps more after them.
+    pub(crate) fn revise(&mut self, spec: Arc<JobSpec>) {
+        let added = self.record.tasks..spec.task_count();
+        self.record.tasks = added.end;
+        self.spec = spec;
+        let (last, _) = locate(added.start);
+        let len = self.block_len(last);
+        if let Some(block) = self.blocks.get_mut(&last) {
+            let mut cells = block.to_vec();
+            cells.resize(len, Cell::UNTOUCHED);
+            *block = Block::new(&cells, block.results);
+        }
+        for index in added {
+            self.counts.0[TaskState::Queued as usize] += 1;
+            self.ready.insert(index);
+        }
+    }
+
+    /// When its budget is used up, as long as that would end anything.
+    pub(crate) fn deadline(&self) -> Option<TimeMs> {
+        let at = self.record.started?.after(self.spec.budget?);
+        let ends = self.record.state.is_final()
+            || self.record.cancel.is_some()
+            || self.finish() == Finish::Now
+            || self.beams_over();
+        (!ends).then_some(at)
+    }
+
+    /// Whether it is a sweep that was told to finish, or has used up its budget.
+    pub(crate) fn finish(&self) -> Finish {
+        self.sweep().map_or(Finish::No, |sweep| sweep.record.finish)
+    }
+
+    /// What a search that learns has chosen for a beam.
+    pub fn chosen(&self, index: u32) -> Option<&Chosen> {
+        self.sweep()?.beam(index)?.chosen.as_ref()
+    }
+
+    /// The best beam so far, with its point.
+    pub fn best(&self) -> Option<BeamRow> {
+        let best = self.sweep()?.best()?;
+        let row = self
+            .spec
+            .sweep()?
+            .row(best.index, self.chosen(best.index))?;
+        Some(BeamRow {
+            result: Some(Arc::clone(&best.result)),
+            ..row
+        })
     }
 
     /// Its id.
@@ -139,26 +193,26 @@ impl Job {
 
     /// Whether all beams of a sweep are over (so that the aggregate may run).
     pub fn beams_over(&self) -> bool {
-        aggregate_of(&self.spec).is_some_and(|aggregate| beams_over(&self.counts, aggregate))
+        beams_over(&self.spec, &self.counts)
     }
 
     /// Numbers of the tasks that could be placed now, lowest first; whether the job as a whole may go on is
     /// [`Job::is_open`].
     pub fn ready(&self) -> impl Iterator<Item = std::ops::Range<u32>> + '_ {
-        let end = match aggregate_of(&self.spec) {
-            Some(aggregate) if !beams_over(&self.counts, aggregate) => aggregate,
-            _ => self.record.tasks,
-        };
+        let open = in_turn(&self.spec, &self.counts);
         self.ready
             .ranges()
-            .map(move |r| r.start..r.end.min(end))
+            .flat_map(move |r| open.clone().map(|o| r.start.max(o.start)..r.end.min(o.end)))
             .filter(|r| !r.is_empty())
     }
 
     /// How many tasks could be placed now.
     pub fn ready_len(&self) -> u32 {
+        if self.spec.sweep().is_some_and(|sweep| sweep.learns()) {
+            return self.ready().map(|r| r.end - r.start).sum();
+        }
         let held_back = match aggregate_of(&self.spec) {
-            Some(a) if !beams_over(&self.counts, a) => u32::from(self.ready.contains(a)),
+            Some(a) if !self.beams_over() => u32::from(self.ready.contains(a)),
             _ => 0,
         };
         self.ready.len() - held_back
@@ -220,7 +274,21 @@ pub(crate) fn aggregate_of(spec: &JobSpec) -> Option<u32> {
     spec.sweep().and_then(|s| s.aggregate_index())
 }
 
-/// Whether every task before the aggregate (the last one) is over. While the aggregate is not over, that is all but one.
-pub(crate) fn beams_over(counts: &Counts, aggregate: u32) -> bool {
-    counts.finished() >= aggregate
+/// Whether a sweep has an aggregate, and every other task is over. The aggregate is never over before them.
+pub(crate) fn beams_over(spec: &JobSpec, counts: &Counts) -> bool {
+    let has_aggregate = spec.sweep().is_some_and(|s| s.aggregate.is_some());
+    has_aggregate && counts.finished() + 1 >= counts.total()
+}
+
+/// The tasks that wait for no others of their job: a stage of a search waits for the one before, and the aggregate for all.
+pub(crate) fn in_turn(spec: &JobSpec, counts: &Counts) -> [std::ops::Range<u32>; 2] {
+    let Some(sweep) = spec.sweep().filter(|_| !beams_over(spec, counts)) else {
+        return [0..u32::MAX, 0..0];
+    };
+    let open = sweep
+        .plan()
+        .and_then(|plan| plan.open_beams(counts.finished()));
+    let end = open.map_or(u32::MAX, |beams| sweep.task_of(beams));
+    let aggregate = sweep.aggregate_index().unwrap_or(end);
+    [0..end.min(aggregate), aggregate.saturating_add(1)..end]
 }

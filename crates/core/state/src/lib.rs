@@ -58,9 +58,9 @@ pub use namespace::{NamespaceRecord, Quota, Room, Usage};
 pub use node::Node;
 pub use ranges::Ranges;
 pub use record::{
-    BeamRecord, Best, Counts, Drain, EventRecord, JobRecord, KeyRecord, MetaRecord, NodeFacts,
-    NodeRecord, OutputRef, Phase, ResultRecord, Role, SandboxRecord, Subject, SweepRecord,
-    TokenRecord,
+    BeamRecord, Best, Counts, Drain, EventRecord, Finish, JobRecord, KeyRecord, MetaRecord,
+    NodeFacts, NodeRecord, OutputRef, Phase, ResultRecord, Role, SandboxRecord, Subject,
+    SweepRecord, TokenRecord,
 };
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use seen::Seen;

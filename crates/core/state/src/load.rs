@@ -222,8 +222,8 @@ impl Loaded {
             .map(|n| u32::from_str_radix(n, 16).map_err(|e| corrupt(key, e)))
             .transpose()?;
         let change = match (kind, number) {
-            ("sweeps", None) => Change::Sweep(job, unpack(key, value)?),
-            ("sweeps", Some(beam)) => Change::Beam(job, beam, unpack(key, value)?),
+            ("sweeps", None) => Change::Sweep(job, unpack_renewed(key, value)?),
+            ("sweeps", Some(beam)) => Change::Beam(job, beam, unpack_renewed(key, value)?),
             ("lanes", Some(node)) => Change::Lanes {
                 job,
                 node: NodeNo(node),

@@ -1,10 +1,10 @@
-//! Records as earlier versions wrote them: read, and never written again.
+//! Records as earlier versions wrote them.
 
 use prism_types::{Scope, TimeMs, TokenId, without_last};
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
-use crate::{EventRecord, MetaRecord, NodeRecord, Role, TokenRecord};
+use crate::{BeamRecord, EventRecord, MetaRecord, NodeRecord, Role, SweepRecord, TokenRecord};
 
 /// A record whose second form is written now, and whose first is still read.
 pub(crate) trait Renewed: Serialize + DeserializeOwned {
@@ -21,6 +21,20 @@ impl Renewed for MetaRecord {
 
 /// Before draining.
 impl Renewed for NodeRecord {
+    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        without_last(from, 1)
+    }
+}
+
+/// Before sweeps could finish early.
+impl Renewed for SweepRecord {
+    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        without_last(from, 1)
+    }
+}
+
+/// Before searches that learn.
+impl Renewed for BeamRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::SandboxSpec;
+use prism_spec::{Chosen, SandboxSpec};
 use prism_types::{
     Bytes, Id, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeState, Reason, Resources,
     RunReport, SandboxId, SandboxState, Scope, TaskState, TimeMs, TokenId,
@@ -153,6 +153,21 @@ pub struct Best {
 pub struct SweepRecord {
     /// The best beam so far, if there is an objective.
     pub best: Option<Best>,
+    /// Whether it was told to finish, or has used up its budget. Beams that were left out then are not missed.
+    #[serde(default)]
+    pub finish: Finish,
+}
+
+/// Whether a sweep finishes before all its beams have run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Finish {
+    /// It does not.
+    #[default]
+    No,
+    /// Its beams were told to end.
+    Now,
+    /// It did, and has got other beams to run since.
+    Earlier,
 }
 
 /// `sweeps/ID/BEAM`: what a beam reported while it ran.
@@ -166,10 +181,13 @@ pub struct BeamRecord {
     pub value: f64,
     /// That line, JSON text.
     pub line: Arc<str>,
-    /// The metric at each rung it reached, in order.
+    /// The metric at each rung it reached, in order; infinite where it has diverged since.
     pub rungs: Vec<f64>,
     /// The rule gave it up.
     pub stopped: bool,
+    /// Its point, in a search that learns.
+    #[serde(default)]
+    pub chosen: Option<Chosen>,
 }
 
 /// `sandboxes/ID`.

@@ -93,6 +93,8 @@ pub(crate) struct Index {
     pub queued_alike: BTreeMap<Shape, BTreeSet<Queued>>,
     /// Retrying tasks by when they are due.
     pub due: BTreeSet<(TimeMs, JobId, u32)>,
+    /// Sweeps by when their budget is used up.
+    pub budgets: BTreeSet<(TimeMs, JobId)>,
     pub sandboxes_pending: BTreeSet<SandboxId>,
     /// Names of sandboxes that are not over, by namespace.
     pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, SandboxId>>,

@@ -14,21 +14,25 @@ use crate::{BeamRecord, Best, SweepRecord};
 pub struct Sweep {
     pub(crate) record: SweepRecord,
     pub(crate) beams: BTreeMap<u32, BeamRecord>,
-    /// For each rung the metric and number of every beam that reached it, best first.
+    /// For each rung of each bracket ([`rung_at`]) the metric and number of every beam that reached it, best first.
     rungs: Vec<Vec<(f64, u32)>>,
     stopped: u32,
-    direction: Direction,
+    rule: Option<EarlyStop>,
 }
 
 impl Sweep {
     pub(crate) fn new(work: &SweepWork) -> Self {
-        let halving = work.early_stop.as_ref().map(|EarlyStop::Halving(h)| h);
+        let rungs = match &work.early_stop {
+            Some(EarlyStop::Halving(h)) => h.rounds as usize,
+            Some(EarlyStop::Hyperband(h)) => (h.rounds as usize).pow(2),
+            None => 0,
+        };
         Self {
             record: SweepRecord::default(),
             beams: BTreeMap::new(),
-            rungs: vec![Vec::new(); halving.map_or(0, |h| h.rounds as usize)],
+            rungs: vec![Vec::new(); rungs],
             stopped: 0,
-            direction: halving.map_or(Direction::Maximize, |h| h.direction),
+            rule: work.early_stop.clone(),
         }
     }
 
@@ -65,14 +69,17 @@ impl Sweep {
     /// Replaces a beam's record and moves it on the rungs.
     pub(crate) fn put_beam(&mut self, index: u32, new: BeamRecord) {
         let old = self.beams.remove(&index).unwrap_or_default();
-        if old.rungs != new.rungs {
-            for (rung, value) in self.rungs.iter_mut().zip(&old.rungs) {
-                if let Ok(at) = place(rung, self.direction, *value, index) {
+        if let Some(rule) = self.rule.as_ref().filter(|_| old.rungs != new.rungs) {
+            let direction = rule.halving().direction;
+            let rungs = &mut self.rungs[rung_at(rule, index, 0) as usize..];
+            for (rung, value) in rungs.iter_mut().zip(&old.rungs) {
+                if let Ok(at) = place(rung, direction, *value, index) {
                     rung.remove(at);
                 }
             }
-            for (rung, value) in self.rungs.iter_mut().zip(&new.rungs) {
-                if let Err(at) = place(rung, self.direction, *value, index) {
+            for (rung, value) in rungs.iter_mut().zip(&new.rungs) {
+                if let (true, Err(at)) = (value.is_finite(), place(rung, direction, *value, index))
+                {
                     rung.insert(at, (*value, index));
                 }
             }
@@ -81,6 +88,11 @@ impl Sweep {
         self.stopped += u32::from(new.stopped);
         self.beams.insert(index, new);
     }
+}
+
+/// Which of all rungs is the k-th of a beam.
+pub(crate) fn rung_at(rule: &EarlyStop, beam: u32, k: u32) -> u32 {
+    rule.bracket(beam) * rule.halving().rounds + k
 }
 
 /// Where a beam's metric stands (`Ok`) or would stand (`Err`) on a rung.

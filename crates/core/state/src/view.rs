@@ -358,7 +358,11 @@ impl State {
         let join = i.join_token_timer.first().map(|(at, _)| *at);
         let draining = i.draining.iter().filter_map(|id| self.nodes.get(id));
         let drain = crate::decide::next_drain(draining);
-        [due, sandbox, key, join, drain].into_iter().flatten().min()
+        let budget = i.budgets.first().map(|(at, _)| *at);
+        [due, budget, sandbox, key, join, drain]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// What a node should have and do: what a worker's session starts from.

@@ -2,6 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
 mod common;
+#[path = "sweeps/model.rs"]
+mod model;
+#[path = "sweeps/searches.rs"]
+mod searches;
 
 use common::*;
 use prism_state::*;
@@ -249,7 +253,7 @@ fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, sweep(4, false, true));
     w.place(job, 0, 0..2);
-    w.start(job, 0, 1);
+    report(&mut w, job, 1, 1, 0.25);
     w.finish_with(job, 0, 0, "{\"acc\": 0.5}");
     w.ok(Command::FinishSweep { id: job });
     assert_eq!(stopped(&w), [1]);
@@ -259,12 +263,7 @@ fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
     assert_eq!(w.place(job, 0, [4]), 1, "the aggregate");
     w.finish_with(job, 0, 4, "{}");
     assert_eq!(w.job_state(job), JobState::Completed);
-    assert!(
-        w.job(job)
-            .record()
-            .message
-            .contains("2 beams were not begun")
-    );
+    assert!(w.job(job).record().message.contains("finished on request"));
     w.check();
     assert_eq!(
         w.err(Command::FinishSweep { id: job }).reason,
@@ -272,90 +271,11 @@ fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
     );
 }
 
-/// A beam as the guide describes it: what it has reported, by rung, and what became of it.
-#[derive(Clone, Default)]
-struct Told {
-    lines: u32,
-    last: Option<f64>,
-    rungs: Vec<f64>,
-    state: Option<bool>,
-}
-
-/// Random sweeps, and a plain model of best, order and stops beside them.
-#[test]
-fn best_and_stops_are_those_of_a_plain_model() {
-    for seed in 0..60_u64 {
-        let mut dice = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut roll = |n: u32| {
-            dice ^= dice << 13;
-            dice ^= dice >> 7;
-            dice ^= dice << 17;
-            u32::try_from(dice >> 33).unwrap() % n
-        };
-        let mut w = World::new(1, 8);
-        let mut spec = sweep(8, true, false);
-        spec.retries = 0;
-        let job = w.submit(1, spec);
-        w.place(job, 0, 0..8);
-        let mut all = vec![Told::default(); 8];
-        let mut best: Option<(f64, u32)> = None;
-        for _ in 0..60 {
-            let beam = roll(8);
-            let told = &mut all[beam as usize];
-            if told.state.is_some() {
-                continue;
-            }
-            match roll(6) {
-                0 => {
-                    w.finish(job, 0, beam, ended_by(StopCause::OutOfMemory));
-                    (told.state, told.rungs) = (Some(false), Vec::new());
-                }
-                1 => {
-                    // Whoever has reported nothing has no value, and one that diverged has none any more.
-                    let value = told.last.filter(|_| roll(4) > 0);
-                    let result = match value {
-                        Some(value) => format!("{{\"acc\":{value}}}"),
-                        None => "{\"acc\":null}".to_owned(),
-                    };
-                    w.finish_with(job, 0, beam, &result);
-                    told.state = Some(true);
-                    if let Some(value) = value
-                        && best.is_none_or(|(b, i)| value > b || value >= b && beam < i)
-                    {
-                        best = Some((value, beam));
-                    }
-                }
-                _ => {
-                    // Few values, so that many are equal.
-                    let value = f64::from(roll(5)) / 4.0;
-                    told.lines += 1;
-                    told.last = Some(value);
-                    let (lines, rung) = (told.lines, told.rungs.len());
-                    let reaches = rung < 2 && lines >= 1 << rung;
-                    if reaches {
-                        told.rungs.push(value);
-                    }
-                    report(&mut w, job, beam, lines, value);
-                    let there = all.iter().filter_map(|other| other.rungs.get(rung));
-                    let reached = there.clone().count();
-                    let better = there.filter(|other| **other > value).count();
-                    let gives_up = reaches && reached >= 2 && better >= (reached / 2).max(1);
-                    let expected = if gives_up { vec![beam] } else { Vec::new() };
-                    assert_eq!(stopped(&w), expected, "seed {seed}, beam {beam}");
-                    if gives_up {
-                        // What it printed last is its result.
-                        w.finish(job, 0, beam, ended_by(StopCause::Requested));
-                        all[beam as usize].state = Some(true);
-                        if best.is_none_or(|(b, i)| value > b || value >= b && beam < i) {
-                            best = Some((value, beam));
-                        }
-                    }
-                }
-            }
-            let found = w.job(job).sweep().unwrap().best();
-            let found = found.map(|best| (best.value, best.index));
-            assert_eq!(found, best, "seed {seed}");
-        }
-        w.check();
-    }
+/// A spec from the lines of a file.
+fn file(text: &str) -> prism_spec::JobSpec {
+    let document = prism_spec::parse_file("a.yaml", text.as_bytes()).unwrap();
+    let submission = document.resolve(Default::default()).unwrap();
+    let sent = prism_spec::parse_wire(submission.wire_kind(), submission.to_wire().to_string());
+    assert_eq!(sent.unwrap(), submission, "it arrives as it was written");
+    submission.spec
 }

@@ -98,7 +98,7 @@ impl Control {
         let told: Vec<NodeId> = self
             .sessions()
             .iter_mut()
-            .filter_map(|(node, s)| s.jobs.remove(&job).then_some(*node))
+            .filter_map(|(node, s)| s.jobs.remove(&job).map(|_| *node))
             .collect();
         for node in told {
             self.tell(node, ToWorker::JobOver(job));
@@ -113,9 +113,10 @@ impl Control {
             return;
         }
         let aggregate = spec.sweep().and_then(|s| s.aggregate_index());
+        let learns = spec.sweep().is_some_and(|s| s.learns());
         let mut assigned = Vec::with_capacity(tasks.len());
         for (index, attempt) in tasks {
-            let results = match aggregate == Some(index) {
+            let input = match aggregate == Some(index) {
                 true => match results::aggregate_input(self, job).await {
                     Ok(input) => Some(Bytes::from(input)),
                     Err(e) => {
@@ -123,12 +124,13 @@ impl Control {
                         None
                     }
                 },
+                false if learns => self.chosen(job, index).await,
                 false => None,
             };
             assigned.push(AssignedTask {
                 index,
                 attempt,
-                results,
+                input,
             });
         }
         self.tell(
@@ -141,16 +143,22 @@ impl Control {
         );
     }
 
-    /// Sends a job's spec and files to a node, once in a session. False if it has no session.
+    async fn chosen(&self, job: JobId, index: u32) -> Option<Bytes> {
+        let chosen = self.read(|s| s.job(job)?.chosen(index).cloned()).await?;
+        serde_json::to_vec(&chosen).ok().map(Bytes::from)
+    }
+
+    /// Sends a job's spec and files to a node, once in a session and again when it was extended. False if it has no session.
     pub(crate) async fn send_job(&self, node: NodeId, job: JobId) -> bool {
-        match self.sessions().get(&node) {
-            None => return false,
-            Some(session) if session.jobs.contains(&job) => return true,
-            Some(_) => {}
-        }
         let Some(spec) = self.read(|s| s.job(job).map(|j| j.spec().clone())).await else {
             return false;
         };
+        let revision = spec.revision();
+        match self.sessions().get(&node) {
+            None => return false,
+            Some(session) if session.jobs.get(&job) >= Some(&revision) => return true,
+            Some(_) => {}
+        }
         let mut blobs = Vec::new();
         for sha in blobs_of(&spec) {
             match self.blob(&sha).await {
@@ -165,7 +173,8 @@ impl Control {
         let Some(session) = sessions.get_mut(&node) else {
             return false;
         };
-        if session.jobs.insert(job) {
+        if session.jobs.get(&job) < Some(&revision) {
+            session.jobs.insert(job, revision);
             let bundle = ToWorker::Job(Box::new(JobBundle { job, spec, blobs }));
             if session.outbox.try_send(bundle).is_err() {
                 // The worker does not keep up: its session starts over.

@@ -480,7 +480,7 @@ fn undone(why: &ControlError) -> Option<Rejection> {
 /// Roughly what a command adds to a commit.
 fn size_of(command: &Command) -> usize {
     match command {
-        Command::SubmitJob(s) => {
+        Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
             4096 + s.blobs.iter().map(|(_, b)| b.len()).sum::<usize>() + spec_size(&s.spec)
         }
         Command::Finished { results, .. } => results
@@ -495,7 +495,11 @@ fn spec_size(spec: &prism_spec::JobSpec) -> usize {
     match &spec.work {
         prism_spec::Work::Map { lines, .. } => lines.bytes() + 4 * lines.len(),
         prism_spec::Work::List { tasks } => tasks.len() * 128,
-        prism_spec::Work::Array { .. } | prism_spec::Work::Sweep(_) => 1024,
+        prism_spec::Work::Sweep(sweep) => {
+            let points = sweep.plan().into_iter().flat_map(|plan| &plan.points);
+            1024 + points.map(String::len).sum::<usize>()
+        }
+        prism_spec::Work::Array { .. } => 1024,
     }
 }
 

@@ -78,16 +78,22 @@ pub fn sweep_rows(
         loop {
             let (records, next) = results_page(control, job, cursor).await?;
             for record in records {
-                let Some((point, runner)) = sweep.beam(record.index) else {
+                let chosen = match sweep.learns() {
+                    true => {
+                        control
+                            .read(|s| s.job(job)?.chosen(record.index).cloned())
+                            .await
+                    }
+                    false => None,
+                };
+                let Some(row) = sweep.row(record.index, chosen.as_ref()) else {
                     continue;
                 };
                 rows.push(BeamRow {
-                    index: record.index,
-                    runner: sweep.runners[runner as usize].name.clone(),
-                    point: sweep.point_text(point).unwrap_or_default(),
                     status: beam_status(&record).to_owned(),
                     reason: record.reason.map(|r| r.as_str().to_owned()),
                     result: record.result.filter(|text| prism_spec::is_json(text)),
+                    ..row
                 });
             }
             match next {

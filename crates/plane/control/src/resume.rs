@@ -330,7 +330,7 @@ impl Control {
                     return false;
                 };
                 let over = ToWorker::JobOver(*job);
-                if session.jobs.remove(job) && session.outbox.try_send(over).is_err() {
+                if session.jobs.remove(job).is_some() && session.outbox.try_send(over).is_err() {
                     drop(sessions);
                     self.end_session(node);
                     return false;

@@ -1,6 +1,6 @@
 //! One worker's session: its greeting is reconciled with the state (`resume.rs`), then its reports become proposals.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +30,8 @@ pub(crate) struct Session {
     pub(crate) live: LiveNode,
     pub(crate) credits: u32,
     /// Jobs whose spec the worker has: it said so, or it was sent in this session.
-    pub(crate) jobs: BTreeSet<JobId>,
+    /// Each with the revision that it has at least.
+    pub(crate) jobs: BTreeMap<JobId, u32>,
     pub(crate) reliability: f64,
     /// Whether it is a member's, who is bound to what it joined as.
     bound: bool,
@@ -183,7 +184,7 @@ impl Control {
             service,
             live,
             credits: 0,
-            jobs: held.jobs.keys().copied().collect(),
+            jobs: held.jobs.keys().map(|job| (*job, 0)).collect(),
             reliability: self.past(node).reliability,
             bound,
             over: over.clone(),

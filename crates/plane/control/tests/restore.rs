@@ -52,6 +52,8 @@ fn job(n: u64, bytes: usize) -> Command {
         volumes: Vec::new(),
         time_counts: false,
         aggregate_resources: None,
+        budget: None,
+        checkpoints: None,
     };
     let blob: Arc<[u8]> = vec![7; bytes].into();
     Command::SubmitJob(Submission {

@@ -213,6 +213,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::JobLogs => logs::job(app, &ask).await,
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => jobs::act(app, ask).await,
         Op::SweepSubmit => submit::sweep(app, ask).await,
+        Op::SweepExtend => sweeps::extend(app, ask).await,
         Op::SweepList => sweeps::list(app, &ask).await,
         Op::SweepGet => sweeps::get(app, &ask).await,
         Op::SweepResults => sweeps::results(app, &ask).await,

@@ -346,6 +346,7 @@ fn adds(op: Op) -> bool {
         op,
         Op::JobSubmit
             | Op::SweepSubmit
+            | Op::SweepExtend
             | Op::SandboxCreate
             | Op::SnapshotCreate
             | Op::ImageLoad

@@ -133,7 +133,9 @@ impl Reader {
                 let record = tasks::record_of(row, &mut records);
                 let result = record.as_ref().and_then(|record| record.result.clone());
                 let view = tasks::view((self.job, &self.spec), row, record);
-                if let Ok(line) = tasks::line(view, result) {
+                if let Ok(line) =
+                    tasks::line(view, result, row.beam(&self.spec).map(|beam| beam.point))
+                {
                     piece.extend(line);
                 }
                 if piece.len() >= PIECE.min(sink.piece()) {

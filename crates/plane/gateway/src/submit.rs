@@ -67,7 +67,7 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
 }
 
 /// Reads a body: a small one at once, a large one off the threads that serve everyone. The body itself is gone before its files are put in their places.
-async fn read(kind: WireKind, body: Bytes) -> Answered<prism_spec::Submission> {
+pub(crate) async fn read(kind: WireKind, body: Bytes) -> Answered<prism_spec::Submission> {
     if body.len() <= SMALL {
         return Ok(parse_wire(kind, body)?);
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Page, TaskView};
-use prism_spec::{JobSpec, Work, point_json};
+use prism_spec::{BeamRow, Chosen, JobSpec, Work};
 use prism_state::{BLOCK, ResultRecord, decode_results, results_prefix};
 use prism_store::{Key, KeyRange};
 use prism_types::{ExitStatus, JobId, TaskState, signal_text};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -24,17 +24,6 @@ const RANGE_ITEMS: usize = 64;
 pub(crate) const PAGE_BYTES: usize = 12 << 20;
 /// About what a JSON value takes, bytes.
 const VALUE_BYTES: usize = 64;
-
-/// A task's place in a sweep.
-pub(crate) fn beam(spec: &JobSpec, index: u32) -> Option<(Map<String, Value>, String)> {
-    let sweep = spec.sweep()?;
-    let (point, runner) = sweep.beam(index)?;
-    let runner = sweep.runners.get(usize::try_from(runner).ok()?)?;
-    match point_json(&sweep.point(point)?) {
-        Value::Object(point) => Some((point, runner.name.clone())),
-        _ => None,
-    }
-}
 
 fn name(spec: &JobSpec, index: u32) -> Option<String> {
     match &spec.work {
@@ -59,18 +48,35 @@ pub(crate) fn item(spec: &JobSpec, index: u32) -> Option<String> {
 pub(crate) struct TaskRow {
     pub(crate) task: prism_state::TaskView,
     pub(crate) node: Option<String>,
+    /// Of a beam: what a search that learns has chosen for it.
+    pub(crate) chosen: Option<Chosen>,
+    /// Of a beam: the last line with its metric, in this attempt.
+    pub(crate) line: Option<Arc<str>>,
+}
+
+impl TaskRow {
+    /// Its point and runner, if it is a beam.
+    pub(crate) fn beam(&self, spec: &JobSpec) -> Option<BeamRow> {
+        spec.sweep()?.row(self.task.index, self.chosen.as_ref())
+    }
 }
 
 /// The tasks of a job from `from` on, at most `take`.
 pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<TaskRow> {
     app.control
         .read(|s| {
+            let sweep = s.job(job).and_then(|job| job.sweep());
+            let beam = |index| sweep?.beam(index);
             s.tasks(job, from)
                 .take(take)
                 .map(|task| TaskRow {
                     node: task
                         .node
                         .and_then(|id| Some(s.node(id)?.record().name.to_string())),
+                    chosen: beam(task.index).and_then(|beam| beam.chosen.clone()),
+                    line: beam(task.index)
+                        .filter(|b| b.step > 0 && b.attempt == task.attempt)
+                        .map(|b| b.line.clone()),
                     task,
                 })
                 .collect()
@@ -84,7 +90,8 @@ pub(crate) fn view(
     row: &TaskRow,
     record: Option<ResultRecord>,
 ) -> TaskView {
-    let (point, runner) = beam(spec, row.task.index).unzip();
+    let (point, runner) = row.beam(spec).map(|beam| (beam.point, beam.runner)).unzip();
+    let point = point.and_then(|text| serde_json::from_str(&text).ok());
     let mut view = TaskView {
         index: row.task.index,
         name: name(spec, row.task.index),
@@ -123,14 +130,25 @@ pub(crate) fn view(
     view
 }
 
-/// A view as a line of JSON. Where its result has numbers that 64 bits do not hold, such as a seed, it is there as the task printed it.
-pub(crate) fn line(mut view: TaskView, result: Option<Arc<str>>) -> serde_json::Result<Vec<u8>> {
+/// A view as a line of JSON, with its point as it was written.
+/// Where its result has numbers that 64 bits do not hold, such as a seed, it is there as the task printed it.
+pub(crate) fn line(
+    mut view: TaskView,
+    result: Option<Arc<str>>,
+    point: Option<String>,
+) -> serde_json::Result<Vec<u8>> {
     const PLACE: &str = "\u{1}result";
     let exact = result.filter(|text| view.result.is_some() && has_long_number(text));
     if exact.is_some() {
         view.result = Some(Value::String(PLACE.to_owned()));
     }
+    if let Some(fields) = &mut view.point {
+        fields.clear();
+    }
     let mut line = serde_json::to_string(&view)?;
+    if let Some(point) = point {
+        line = line.replacen("\"point\":{}", &format!("\"point\":{point}"), 1);
+    }
     if let Some(text) = exact {
         let place = serde_json::to_string(PLACE)?;
         line = line.replacen(&place, &text, 1);

@@ -343,7 +343,7 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
     // What a test of its own shows, what nothing can be done with here, and what is part of an exec.
     #[rustfmt::skip]
     let without = [
-        Op::JobCancel, Op::JobPause, Op::JobResume, Op::SweepCancel, Op::SweepFinish, Op::SweepPause, Op::SweepResume,
+        Op::JobCancel, Op::JobPause, Op::JobResume, Op::SweepCancel, Op::SweepExtend, Op::SweepFinish, Op::SweepPause, Op::SweepResume,
         Op::NodeRemove, Op::PeerRemove, Op::JoinTokenCreate, Op::JoinTokenRevoke, Op::ExecInput, Op::ExecResize,
         Op::CaIssue, Op::CaRotate,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,

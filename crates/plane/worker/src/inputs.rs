@@ -16,12 +16,14 @@ use prism_faults::point;
 use prism_link::JobBundle;
 use prism_runtime::InlineFile;
 use prism_spec::{FileSpec, JobSpec, Work};
-use prism_types::{JobId, TaskRef, TimeMs};
+use prism_types::{JobId, TimeMs};
+
+use crate::metrics::Wanted;
 
 /// What every task gets.
 const COMMON: &str = "common";
 const PRIVATE: &str = "private";
-/// Of a sweep: the number of its beams and the metric of its objective.
+/// Of a sweep: its [`Wanted`], for beams that end before their job is known again.
 const METRIC: &str = "metric";
 /// Most bytes that are written for each task.
 const PRIVATE_MAX: u64 = 256 << 10;
@@ -34,11 +36,18 @@ pub(crate) fn dir(data_dir: &Path, job: JobId) -> PathBuf {
 /// Writes the files of a job.
 pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
     let target = dir(data_dir, bundle.job);
-    let parts = parts(&bundle.spec);
-    let sweep = bundle.spec.sweep();
-    let metric = sweep.and_then(|s| Some((s.beam_count(), &s.objective.as_ref()?.metric)));
-    let has_files = parts.iter().any(|(_, files)| !files.is_empty());
-    if !has_files && metric.is_none() || target.exists() {
+    let is_there = target.exists();
+    let places = |part: &String| [PathBuf::from(part), Path::new(PRIVATE).join(part)];
+    let mut parts = parts(&bundle.spec);
+    // Of a job that is there, only the aggregate of an extension is new.
+    parts.retain(|(part, files)| {
+        !files.is_empty() && !places(part).iter().any(|p| target.join(p).exists())
+    });
+    let wanted = bundle
+        .spec
+        .sweep()
+        .filter(|s| !is_there && s.watched().is_some());
+    if parts.is_empty() && wanted.is_none() {
         return Ok(());
     }
     let blobs: BTreeMap<&str, &Bytes> = bundle.blobs.iter().map(|(k, v)| (k.as_str(), v)).collect();
@@ -47,7 +56,7 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
         fs::remove_dir_all(&temporary)?;
     }
     point!("worker.inputs.before_write")?;
-    for (part, files) in parts.iter().filter(|(_, files)| !files.is_empty()) {
+    for (part, files) in &parts {
         let shared = temporary.join(part).join("work");
         let private = temporary.join(PRIVATE).join(part);
         let with_times = part == COMMON && bundle.spec.file_times.len() == files.len();
@@ -67,12 +76,24 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
             write_file(root, file, content, changed)?;
         }
     }
-    if let Some((beams, metric)) = metric {
+    if let Some(sweep) = wanted {
         fs::create_dir_all(&temporary)?;
-        fs::write(temporary.join(METRIC), format!("{beams} {metric}"))?;
+        fs::write(
+            temporary.join(METRIC),
+            serde_json::to_vec(&Wanted::of(sweep))?,
+        )?;
     }
     point!("worker.inputs.before_rename")?;
-    fs::rename(&temporary, &target)?;
+    if is_there {
+        fs::create_dir_all(target.join(PRIVATE))?;
+        let new = parts.iter().flat_map(|(part, _)| places(part));
+        for place in new.filter(|place| temporary.join(place).exists()) {
+            fs::rename(temporary.join(&place), target.join(&place))?;
+        }
+        fs::remove_dir_all(&temporary)?;
+    } else {
+        fs::rename(&temporary, &target)?;
+    }
     point!("worker.inputs.after_rename")
 }
 
@@ -149,7 +170,7 @@ fn parts(spec: &JobSpec) -> Vec<(String, &[FileSpec])> {
             parts.push((format!("runner-{i}"), runner.files.as_slice()));
         }
         if let Some(aggregate) = &sweep.aggregate {
-            parts.push(("aggregate".to_owned(), aggregate.files.as_slice()));
+            parts.push((aggregate_part(spec), aggregate.files.as_slice()));
         }
     }
     parts
@@ -157,12 +178,9 @@ fn parts(spec: &JobSpec) -> Vec<(String, &[FileSpec])> {
 
 /// The parts that task `index` gets, the one that wins first.
 fn parts_of(spec: &JobSpec, index: u32) -> impl Iterator<Item = (String, &[FileSpec])> {
-    let own = spec.sweep().map(|sweep| {
-        if sweep.aggregate_index() == Some(index) {
-            "aggregate".to_owned()
-        } else {
-            format!("runner-{}", index as usize % sweep.runners.len().max(1))
-        }
+    let own = spec.sweep().map(|sweep| match sweep.beam(index) {
+        Some((_, runner)) => format!("runner-{runner}"),
+        None => aggregate_part(spec),
     });
     parts(spec).into_iter().rev().filter(move |(part, files)| {
         !files.is_empty() && (part == COMMON || Some(part) == own.as_ref())
@@ -179,12 +197,17 @@ pub(crate) fn layers(data_dir: &Path, job: JobId, spec: &JobSpec, index: u32) ->
         .collect()
 }
 
-/// The metric that the result of a task is to have, if it is a beam.
-pub(crate) fn metric_of(data_dir: &Path, task: TaskRef) -> Option<String> {
-    let text = fs::read_to_string(dir(data_dir, task.job).join(METRIC)).ok()?;
-    let (beams, metric) = text.split_once(' ')?;
-    let is_beam = beams.parse().is_ok_and(|beams: u32| task.index < beams);
-    is_beam.then(|| metric.to_owned())
+/// An extension may bring another aggregate.
+fn aggregate_part(spec: &JobSpec) -> String {
+    match spec.revision() {
+        0 => "aggregate".to_owned(),
+        revision => format!("aggregate-{revision}"),
+    }
+}
+
+/// What the beams of a job are to print, if it is a sweep.
+pub(crate) fn wanted(data_dir: &Path, job: JobId) -> Option<Wanted> {
+    serde_json::from_slice(&fs::read(dir(data_dir, job).join(METRIC)).ok()?).ok()
 }
 
 /// Removes the files of a job.

@@ -9,7 +9,7 @@ use prism_runtime::{
     Scratch, Volume,
 };
 use prism_spec::{
-    ImageRef, IsolationSpec, JobSpec, SandboxSpec, TASK_PATH, VolumeSpec, of_its_share,
+    ImageRef, IsolationSpec, JobSpec, SandboxSpec, TASK_PATH, TaskCommand, VolumeSpec, of_its_share,
 };
 use prism_types::{Bytes, JobId, Resources, RunId, SandboxId, TaskRef};
 
@@ -159,6 +159,34 @@ fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<PathBuf>, RuntimeError
     Ok(spec.volumes.iter().map(volume).collect())
 }
 
+/// A task with what the leader sent for it.
+fn command<'a>(
+    job: JobId,
+    spec: &'a JobSpec,
+    task: &AssignedTask,
+) -> Result<TaskCommand<'a>, RuntimeError> {
+    let (results, chosen) = match spec.sweep().is_some_and(|s| s.is_aggregate(task.index)) {
+        true => (task.input.as_ref(), None),
+        false => (
+            None,
+            task.input
+                .as_ref()
+                .and_then(|text| serde_json::from_slice(text).ok()),
+        ),
+    };
+    let mut command = spec
+        .command_with(task.index, job, task.attempt, chosen.as_ref())
+        .ok_or_else(|| RuntimeError::Invalid(format!("the job has no task {}", task.index)))?;
+    command
+        .inline_files
+        .extend(results.map(|results| prism_spec::InlineFile {
+            path: "results.json".to_owned(),
+            content: results.to_vec(),
+            mode: 0o644,
+        }));
+    Ok(command)
+}
+
 /// What to launch for a task.
 pub(crate) fn task(
     config: &Config,
@@ -175,9 +203,7 @@ pub(crate) fn task(
     };
     let id = RunId::task(reference);
     let (isolation, plain_instead) = isolation(config, spec)?;
-    let command = spec
-        .command_of(task.index, job, task.attempt)
-        .ok_or_else(|| RuntimeError::Invalid(format!("the job has no task {}", task.index)))?;
+    let command = command(job, spec, task)?;
     let (image, image_env) = image(files, &spec.image)?;
     let own_env = if plain_instead {
         of_caller(command.env)
@@ -193,13 +219,6 @@ pub(crate) fn task(
             mode: f.mode,
         })
         .collect();
-    if let Some(results) = &task.results {
-        inline.push(InlineFile {
-            path: "results.json".to_owned(),
-            content: Arc::from(&results[..]),
-            mode: 0o644,
-        });
-    }
     let private = inputs::private(&config.data_dir, job, spec, task.index);
     inline.extend(private.map_err(|e| {
         RuntimeError::Unavailable(format!("the files of the job cannot be read: {e}"))

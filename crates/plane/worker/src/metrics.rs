@@ -1,18 +1,46 @@
-//! Watches the output of running beams for the metric that their sweep's rule looks at.
+//! Watches the output of running beams for the metric that their sweep's rule looks at, or its objective.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use prism_link::{Stream, TaskMetric};
-use prism_spec::MetricScanner;
+use prism_spec::{MetricScanner, SweepWork};
 use prism_types::TaskRef;
+use serde::{Deserialize, Serialize};
 
 use crate::logs;
 
 /// Bytes read of one task in one round.
 const ROUND: usize = 256 << 10;
+/// Between two reports of a metric that only people look at: each is a commit.
+const SHOWN_EVERY: Duration = Duration::from_secs(1);
+
+/// What the beams of a sweep are to print.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Wanted {
+    pub objective: Option<String>,
+    /// The metric of its early stop, if that is another.
+    pub rule: Option<String>,
+    /// The task that is no beam.
+    pub aggregate: Option<u32>,
+}
+
+impl Wanted {
+    pub(crate) fn of(sweep: &SweepWork) -> Self {
+        let objective = sweep.objective.as_ref().map(|o| o.metric.clone());
+        let rule = sweep.watched().map(|(metric, _)| metric.to_owned());
+        Self {
+            rule: rule.filter(|rule| Some(rule) != objective.as_ref()),
+            objective,
+            aggregate: sweep.aggregate_index(),
+        }
+    }
+}
 
 struct Watched {
+    /// When it is looked at next, unless a rule wants every line.
+    due: Option<Instant>,
     dir: PathBuf,
     offset: u64,
     scanner: MetricScanner,
@@ -24,10 +52,17 @@ pub(crate) struct Watcher(BTreeMap<TaskRef, Watched>);
 
 impl Watcher {
     /// Watches a task from its first byte.
-    pub(crate) fn add(&mut self, task: TaskRef, dir: PathBuf, metric: &str) {
+    pub(crate) fn add(&mut self, task: TaskRef, dir: PathBuf, sweep: &SweepWork) {
+        let Some((metric, _)) = sweep.watched() else {
+            return;
+        };
         self.0.insert(
             task,
             Watched {
+                due: sweep
+                    .early_stop
+                    .is_none()
+                    .then(|| Instant::now() + SHOWN_EVERY),
                 dir,
                 offset: 0,
                 scanner: MetricScanner::new(metric),
@@ -49,6 +84,9 @@ impl Watcher {
     pub(crate) fn round(&mut self) -> Vec<TaskMetric> {
         let mut found = Vec::new();
         for (task, w) in &mut self.0 {
+            if w.due.is_some_and(|due| due > Instant::now()) {
+                continue;
+            }
             let chunk = match logs::read(&w.dir, Stream::Stdout, w.offset, ROUND) {
                 Ok(chunk) => chunk,
                 Err(e) => {
@@ -57,7 +95,14 @@ impl Watcher {
                 }
             };
             w.offset = chunk.offset + chunk.data.len() as u64;
-            for metric in w.scanner.feed(&chunk.data) {
+            let mut metrics = w.scanner.feed(&chunk.data);
+            if let Some(due) = &mut w.due {
+                metrics.drain(..metrics.len().saturating_sub(1));
+                if chunk.data.len() < ROUND {
+                    *due = Instant::now() + SHOWN_EVERY;
+                }
+            }
+            for metric in metrics {
                 found.push(TaskMetric {
                     task: *task,
                     step: metric.step,

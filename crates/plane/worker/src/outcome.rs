@@ -8,6 +8,7 @@ use prism_spec::Last;
 use prism_types::{RunReport, StopCause, TaskRef, telling_line};
 
 use crate::logs;
+use crate::metrics::Wanted;
 
 /// Longest result.
 const RESULT_MAX: usize = 64 << 10;
@@ -20,13 +21,13 @@ const TAIL_MAX: usize = 2 << 10;
 /// So much of the end is read for the line that says why: a compiler's first error may be far before its last words.
 const WORDS_MAX: usize = 64 << 10;
 
-/// Collects the outcome of a task whose output is in `dir`. A beam may have printed other objects after the last one with the `metric` of its
+/// Collects the outcome of a task whose output is in `dir`. A beam may have printed other objects after the last one with the metric of its
 /// sweep, which then counts all the same. Blocking.
 pub(crate) fn collect(
     task: TaskRef,
     mut report: RunReport,
     dir: &Path,
-    metric: Option<&str>,
+    wanted: &Wanted,
 ) -> TaskOutcome {
     let read = |stream, max| {
         logs::tail(dir, stream, max).unwrap_or_else(|e| {
@@ -35,6 +36,13 @@ pub(crate) fn collect(
         })
     };
     let mut last = last(report.stdout_bytes, |max| read(Stream::Stdout, max));
+    if let (Some(rule), None) = (&wanted.rule, report.failure()) {
+        let has = |output: &[u8]| prism_spec::last_with(output, rule);
+        if in_ends(report.stdout_bytes, |max| read(Stream::Stdout, max), has).is_none() {
+            add(&mut report.detail, &lacks(rule, &last));
+        }
+    }
+    let metric = wanted.objective.as_deref();
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         add_metric(&mut found.text, metric, report.stdout_bytes, output);
@@ -45,7 +53,8 @@ pub(crate) fn collect(
             let bytes = found.text.len();
             let why = format!("its result has {bytes} bytes, and at most {RESULT_MAX} are kept");
             add(&mut report.detail, &why);
-            None
+            // A beam is ranked all the same.
+            metric.and_then(|_| small_fields(&found.text))
         }
         Last::Broken(why) => {
             add(
@@ -70,6 +79,25 @@ pub(crate) fn collect(
         result,
         tail,
     }
+}
+
+fn lacks(metric: &str, last: &Last) -> String {
+    let result = match last {
+        Last::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
+        Last::Broken(_) | Last::None => serde_json::Value::Null,
+    };
+    let near = prism_spec::nearest_metric(metric, &result);
+    let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+    format!("it cannot be stopped early: it printed no JSON line with {metric}{near}")
+}
+
+/// A result without its curves and tables, if that can be kept.
+fn small_fields(result: &str) -> Option<String> {
+    let mut fields: serde_json::Map<_, _> = serde_json::from_str(result).ok()?;
+    fields.retain(|_, value| value.to_string().len() <= 256);
+    serde_json::to_string(&fields)
+        .ok()
+        .filter(|text| text.len() <= RESULT_MAX)
 }
 
 /// The last object of an output of so many bytes. Of most the end does, and a long log may come after it.
@@ -213,19 +241,31 @@ mod tests {
         )
         .unwrap();
         fs::write(dir.path().join(format!("stderr.{:020}", 0)), "it broke\n").unwrap();
-        let ok = collect(task, report(ExitStatus::Code(0), 30, 9), dir.path(), None);
+        let ok = collect(
+            task,
+            report(ExitStatus::Code(0), 30, 9),
+            dir.path(),
+            &Wanted::default(),
+        );
         assert_eq!(ok.result.as_deref(), Some("{\"a\":2}"));
         assert_eq!(ok.tail, "");
-        let bad = collect(task, report(ExitStatus::Code(1), 30, 9), dir.path(), None);
+        let bad = collect(
+            task,
+            report(ExitStatus::Code(1), 30, 9),
+            dir.path(),
+            &Wanted::default(),
+        );
         assert_eq!(bad.tail, "it broke\n");
 
         let out = "{\"loss\": 0.5}\n{\"loss\": 0.25}\n{\"saved\": \"model.pt\"}\n";
         fs::write(dir.path().join(format!("stdout.{:020}", 0)), out).unwrap();
-        let result = |metric| {
+        let result = |metric: &str| {
+            let wanted = Wanted {
+                objective: Some(metric.to_owned()),
+                ..Wanted::default()
+            };
             let report = report(ExitStatus::Code(0), 60, 9);
-            collect(task, report, dir.path(), Some(metric))
-                .result
-                .unwrap()
+            collect(task, report, dir.path(), &wanted).result.unwrap()
         };
         assert_eq!(result("loss"), "{\"saved\":\"model.pt\",\"loss\":0.25}");
         assert_eq!(result("accuracy"), "{\"saved\":\"model.pt\"}");

@@ -229,7 +229,7 @@ mod tests {
         AssignedTask {
             index,
             attempt: 1,
-            results: None,
+            input: None,
         }
     }
 

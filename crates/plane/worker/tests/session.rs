@@ -34,7 +34,7 @@ fn assigned(index: u32) -> AssignedTask {
     AssignedTask {
         index,
         attempt: 1,
-        results: None,
+        input: None,
     }
 }
 

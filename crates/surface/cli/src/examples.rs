@@ -29,7 +29,7 @@ pub const ALL: &[Example] = &[
         name: "digits",
         about: "a sweep that trains a small network on handwritten digits, 24 times",
         run: "sweep.yaml",
-        files: files!("digits": "README.md", "digits.csv.gz", "sweep.yaml", "train.py"),
+        files: files!("digits": "README.md", "bayes.yaml", "digits.csv.gz", "sweep.yaml", "train.py"),
     },
     Example {
         name: "hello-job",

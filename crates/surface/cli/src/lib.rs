@@ -39,6 +39,7 @@ use prism_types::Reason;
 use server::Server;
 use settings::Globals;
 use verb::job::JobCommand;
+use verb::run::Visit;
 use verb::sweep::SweepCommand;
 
 /// Runs the command line of this process. Must be called before any thread or runtime exists.
@@ -133,9 +134,11 @@ fn dispatch(cli: Cli, out: &Out) -> Done {
 
 /// What ran here without a server is looked at here too.
 fn without_server(command: Command, out: &Out) -> Done {
-    let about = command.about();
+    let visit = visit_of(&command);
     let job = job_of(&command);
-    let unknown = job.clone().filter(|job| !verb::run::has_run(job, false));
+    let unknown = job
+        .clone()
+        .filter(|job| !verb::run::has_run(job, Visit::Look));
     finish(runtime()?, async {
         let looked = match (command, job) {
             (Command::Job(JobCommand::Ls { list, which }), _) => {
@@ -144,14 +147,26 @@ fn without_server(command: Command, out: &Out) -> Done {
             (Command::Sweep(SweepCommand::Ls { list, which }), _) => {
                 verb::job::here::sweeps(&list, &which, out, verb::sweep::listing).await
             }
+            (Command::Sweep(SweepCommand::Compare { sweeps }), _) => {
+                Some(verb::sweep::compare(&sweeps, None, out).await)
+            }
             (command, Some(job)) => {
                 let look = async |server: &Server| ask(command, server, out).await;
-                verb::run::of_last(&job, about.changes, out, look).await
+                verb::run::of_last(&job, visit, out, look).await
             }
             _ => None,
         };
         looked.unwrap_or_else(|| Err(settings::no_server(unknown.as_deref())))
     })
+}
+
+fn visit_of(command: &Command) -> Visit {
+    match command {
+        Command::Sweep(SweepCommand::Get { .. }) => Visit::Peek,
+        Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => Visit::Run,
+        _ if command.about().changes => Visit::Change,
+        _ => Visit::Look,
+    }
 }
 
 /// The job that a command is about, if it is about one.
@@ -175,10 +190,11 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
         return without_server(command, out);
     };
     let about = command.about();
-    let ran_here = job_of(&command).filter(|job| verb::run::has_run(job, about.changes));
+    let ran_here = job_of(&command).filter(|job| verb::run::has_run(job, visit_of(&command)));
     let is_list = matches!(
         command,
-        Command::Job(JobCommand::Ls { .. }) | Command::Sweep(SweepCommand::Ls { .. })
+        Command::Job(JobCommand::Ls { .. })
+            | Command::Sweep(SweepCommand::Ls { .. } | SweepCommand::Compare { .. })
     );
     let is_told_here = || ran_here.is_some() || is_list && verb::run::has_any();
     if target.may_be_gone() && is_told_here() && !context::answers_here(&target.api) {

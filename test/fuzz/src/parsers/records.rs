@@ -34,7 +34,7 @@ fn messages() -> Vec<Vec<u8>> {
     let assigned = AssignedTask {
         index: 1,
         attempt: 1,
-        results: None,
+        input: None,
     };
     let to_worker = [
         bundle.ok().map(|b| ToWorker::Job(Box::new(b))),

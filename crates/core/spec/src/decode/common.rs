@@ -52,6 +52,8 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
         volumes: super::volumes::volumes(top)?,
         time_counts: false,
         aggregate_resources: None,
+        budget: None,
+        checkpoints: None,
     })
 }
 

@@ -6,16 +6,16 @@ use crate::limits;
 use crate::random::{exp, ln};
 use crate::sweep::Dimension;
 
-/// Values of which one is drawn where it is not said how many a grid takes.
-const DRAWN: u32 = 1_000;
-
 /// `{log_range: [1, 1024]}`, with `steps` for a grid.
 pub(super) fn log_range(
     table: &Cursor<'_>,
     form: &Cursor<'_>,
     drawn: bool,
 ) -> Result<Dimension, SpecError> {
-    table.only("{log_range: [from, to], steps: N}", &["log_range", "steps"])?;
+    table.only(
+        "{log_range: [from, to], steps: N}",
+        &["log_range", "steps", "when", "else"],
+    )?;
     let items: Vec<Cursor<'_>> = form.items("[from, to]", 2)?.collect();
     let [from, to] = items.as_slice() else {
         return Err(form.error("expected [from, to] in whole numbers above 0"));
@@ -28,7 +28,12 @@ pub(super) fn log_range(
     }
     let steps = match table.get("steps") {
         Some(steps) => steps.count(2, 10_000)?,
-        None if drawn => DRAWN,
+        None if drawn => {
+            return Ok(Dimension::LogRange {
+                from: low,
+                to: high,
+            });
+        }
         None => {
             return Err(form.error(
                 "a grid over it needs to know how many values: add steps: N, or search: {random: N, seed: S}",
@@ -48,7 +53,10 @@ pub(super) fn log_range(
 
 /// `{uniform: [0, 1], step: 0.25}`: both ends included.
 pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    table.only("{uniform: [low, high], step: S}", &["uniform", "step"])?;
+    table.only(
+        "{uniform: [low, high], step: S}",
+        &["uniform", "step", "when", "else"],
+    )?;
     let form = table.need("uniform")?;
     let items: Vec<Cursor<'_>> = form.items("[low, high]", 2)?.collect();
     let [low, high] = items.as_slice() else {
@@ -66,6 +74,7 @@ pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension
     }
     let value = |n: u32| {
         let value = low + by * f64::from(n);
+        let value = if value.abs() < by * 1e-9 { 0.0 } else { value };
         let short: f64 = format!("{value:.12e}").parse().unwrap_or(value);
         serde_json::Value::from(short + 0.0).to_string()
     };

@@ -2,14 +2,14 @@
 
 use prism_types::Millis;
 
-use super::common::is_identifier;
-use super::{common, files, spaced};
+use super::{common, files, search, volumes};
 use crate::cursor::Cursor;
 use crate::draft::{Draft, Program, SweepDraft, WorkDraft};
 use crate::error::{SpecError, quoted};
 use crate::job::JobSpec;
 use crate::limits;
-use crate::sweep::{Dimension, Direction, EarlyStop, Halving, Objective, Search, SweepWork};
+use crate::search::Method;
+use crate::sweep::{Direction, EarlyStop, Halving, Objective, SweepWork};
 
 const FIELDS: &[&str] = &[
     "sweep",
@@ -24,6 +24,8 @@ const FIELDS: &[&str] = &[
     "objective",
     "early_stop",
     "aggregate",
+    "budget",
+    "checkpoints",
     "env",
     "files",
     "image",
@@ -46,10 +48,16 @@ const FIELDS: &[&str] = &[
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
     top.only("a table with sweep: at its top", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
-    let space = match top.get("space") {
-        Some(c) => space(&c, is_random(top))?,
-        None => Vec::new(),
-    };
+    let (space, search) = search::search(top)?;
+    spec.budget = top
+        .get("budget")
+        .map(|c| c.duration())
+        .transpose()?
+        .filter(|time| time.0 > 0);
+    spec.checkpoints = top
+        .get("checkpoints")
+        .map(|c| checkpoints(&c, &spec))
+        .transpose()?;
     let objective = top.get("objective").map(|c| objective(&c)).transpose()?;
     let (early_stop, time) = match top.get("early_stop") {
         Some(c) => early_stop(&c, objective.as_ref())?,
@@ -62,7 +70,6 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
         }
         (spec.timeout, spec.time_counts) = (Some(time), true);
     }
-    let search = search(top, &space)?;
     let program = files::program(top, false)?;
     let draft = SweepDraft {
         runners: runners(top, &program)?,
@@ -86,6 +93,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
         },
         at: top.spot(),
     };
+    can_learn(top, &draft, &mut spec)?;
     let points = u64::from(draft.work.point_count());
     let beams = points * draft.runners.len().max(1) as u64;
     if beams >= u64::from(JobSpec::TASKS_MAX) {
@@ -158,198 +166,43 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
     })
 }
 
-/// Whether points are drawn, so that a parameter needs no steps.
-fn is_random(top: &Cursor<'_>) -> bool {
-    let search = top.get("search");
-    search.is_some_and(|search| search.is_table() && search.get("random").is_some())
-}
-
-fn space(table: &Cursor<'_>, drawn: bool) -> Result<Vec<(String, Dimension)>, SpecError> {
-    let entries = table.entries("a table of parameters")?;
-    if entries.len() > limits::PARAMETERS_MAX {
-        let most = limits::PARAMETERS_MAX;
-        return Err(table.error(format!("{} parameters; at most {most}", entries.len())));
-    }
-    let mut space: Vec<(String, Dimension)> = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let c = table.enter(entry);
-        if !is_identifier(&entry.key, 64) {
-            return Err(c.error(format!(
-                "{} cannot name a parameter: expected 1 to 64 letters, digits and _, not starting with a digit",
-                quoted(&entry.key)
-            )));
-        }
-        if let Some((other, _)) = space
-            .iter()
-            .find(|(k, _)| k.eq_ignore_ascii_case(&entry.key))
-        {
-            return Err(c.error(format!(
-                "differs from {other} only by case, so both would be the variable PRISM_PARAM_{}",
-                other.to_ascii_uppercase()
-            )));
-        }
-        space.push((entry.key.to_string(), dimension(&c, drawn)?));
-    }
-    Ok(space)
-}
-
-const FORMS: &str = "a value, a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {log_range: [from, to]}, {uniform: [low, high]} and {log_uniform: [low, high]}";
-
-fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
-    if c.is_list() {
-        return choice(c);
-    }
-    if !c.is_table() {
-        return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
-    }
-    c.only(
-        FORMS,
-        &[
-            "choice",
-            "range",
-            "log_range",
-            "uniform",
-            "log_uniform",
-            "steps",
-            "step",
-        ],
-    )?;
-    if let Some(form) = c.get("log_range") {
-        return spaced::log_range(c, &form, drawn);
-    }
-    if let Some(step) = c.get("step") {
-        return spaced::by_step(c, &step);
-    }
-    let steps = c.get("steps");
-    let steps_count = steps.map(|s| s.count(1, limits::POINTS_MAX)).transpose()?;
-    let forms = ["choice", "range", "uniform", "log_uniform"].map(|form| c.get(form));
-    if let (Some(s), [Some(_), _, _, _] | [_, Some(_), _, _]) = (&steps, &forms) {
-        return Err(s.error("steps goes with uniform and log_uniform only"));
-    }
-    match forms {
-        [Some(form), None, None, None] => choice(&form),
-        [None, Some(form), None, None] => range(&form),
-        [None, None, Some(form), None] => {
-            let (low, high) = bounds(&form, -1e300)?;
-            let steps = steps_count;
-            Ok(Dimension::Uniform { low, high, steps })
-        }
-        [None, None, None, Some(form)] => {
-            let (low, high) = bounds(&form, 1e-300)?;
-            let steps = steps_count;
-            Ok(Dimension::LogUniform { low, high, steps })
-        }
-        _ => Err(c.error(format!("expected {FORMS}"))),
+/// A folder in one of the volumes, as beams see it.
+fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
+    let text = c.text("one of `volumes`, as beams see it", limits::PATH_MAX)?;
+    let place = volumes::place(text).map_err(|why| c.error(why))?;
+    match spec.volumes.iter().any(|v| v.at == place && !v.read_only) {
+        true => Ok(text.trim_end_matches('/').to_owned()),
+        false => Err(c.error(format!(
+            "{} is none of `volumes` that beams can write in, and what they write elsewhere goes with them: add it there",
+            quoted(text)
+        ))),
     }
 }
 
-fn choice(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    let values = c
-        .items("a list of values", limits::CHOICES_MAX)?
-        .map(|item| {
-            let what = "a text, number or truth value, null, or a list of them";
-            match item.get("written") {
-                // As this product writes a number that JSON would write in another way.
-                Some(text) => written(&text),
-                None => item.json_value(what),
-            }
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    if values.is_empty() {
-        return Err(c.error("nothing to choose from: expected at least one value"));
-    }
-    Ok(Dimension::Choice(values))
-}
-
-fn written(c: &Cursor<'_>) -> Result<String, SpecError> {
-    let text = c.text("a number", 4_096)?;
-    match serde_json::from_str::<serde_json::Value>(text) {
-        Ok(value) if value.is_number() || value.is_array() => Ok(text.to_owned()),
-        _ => Err(c.error("expected a number, or a list")),
-    }
-}
-
-fn range(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    let what = "[from, to] or [from, to, step] in whole numbers";
-    let items: Vec<Cursor<'_>> = c.items(what, 3)?.collect();
-    let (Some(from), Some(to)) = (items.first(), items.get(1)) else {
-        return Err(c.error(format!("expected {what}")));
+/// What a search that learns needs of the rest of the file.
+fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result<(), SpecError> {
+    let (Some(c), Some(plan)) = (top.get("search"), draft.work.plan()) else {
+        return Ok(());
     };
-    let edge = 1 << 53;
-    let (low, high) = (from.whole(-edge, edge)?, to.whole(-edge, edge)?);
-    if low > high {
-        return Err(c.error(format!(
-            "from {low} down to {high}: expected the lower one first"
-        )));
-    }
-    let step = items.get(2).map_or(Ok(1), |s| s.whole(1, edge))?;
-    Ok(Dimension::Range {
-        from: low,
-        to: high,
-        step,
-    })
-}
-
-fn bounds(c: &Cursor<'_>, lowest: f64) -> Result<(f64, f64), SpecError> {
-    let items: Vec<Cursor<'_>> = c.items("[low, high]", 2)?.collect();
-    let [low, high] = items.as_slice() else {
-        return Err(c.error("expected [low, high]"));
-    };
-    let (low, high) = (low.number(lowest, 1e300)?, high.number(lowest, 1e300)?);
-    if low < high {
-        Ok((low, high))
-    } else {
-        Err(c.error(format!(
-            "from {low} to {high}: expected the lower one first"
-        )))
-    }
-}
-
-/// `grid`, `{grid: true}` or `{random: N, seed: S}`; a grid where nothing is said.
-fn search(top: &Cursor<'_>, space: &[(String, Dimension)]) -> Result<Search, SpecError> {
-    let what = "grid, or {random: N, seed: S}";
-    let Some(c) = top.get("search") else {
-        return grid(top, space);
-    };
-    if let Some(word) = c.as_text() {
-        return match word {
-            "grid" => grid(&c, space),
-            _ => Err(c.error(format!("expected {what}, found {}", quoted(word)))),
-        };
-    }
-    c.only(what, &["grid", "random", "seed"])?;
-    match (c.get("grid"), c.get("random")) {
-        (Some(on), None) if on.is_true() => grid(&c, space),
-        (None, Some(n)) => Ok(Search::Random {
-            points: n.count(1, limits::POINTS_MAX)?,
-            seed: match c.get("seed") {
-                None => 0,
-                Some(seed) => u64::try_from(seed.whole(0, i64::MAX)?).expect("it is not negative"),
-            },
-        }),
-        _ => Err(c.error(format!("expected {what}"))),
-    }
-}
-
-fn grid(c: &Cursor<'_>, space: &[(String, Dimension)]) -> Result<Search, SpecError> {
-    let mut points: u64 = 1;
-    for (name, dimension) in space {
-        if let Dimension::Uniform { steps: None, .. } | Dimension::LogUniform { steps: None, .. } =
-            dimension
-        {
-            return Err(c.error(format!(
-                "a grid over {name}, which takes any number between two: give it steps: N, or add search: {{random: N, seed: S}}"
-            )));
+    let lacks = match plan.method {
+        Method::Grid | Method::Random(_) => return Ok(()),
+        _ if draft.work.objective.is_none() => "an `objective` to learn from",
+        _ if draft.work.space.is_empty() => "a `space`",
+        _ if draft.runners.len() > 1 => "one runner: make the choice between them a parameter",
+        Method::Bayes(points) => {
+            // Points that begin together learn nothing from each other.
+            spec.concurrency.get_or_insert((points / 8).clamp(4, 64));
+            return Ok(());
         }
-        points = points.saturating_mul(dimension.grid_len());
-    }
-    let most = limits::POINTS_MAX;
-    if points > u64::from(most) {
-        return Err(c.error(format!(
-            "a grid of {points} points; at most {most}: take fewer values, or search: {{random: N, seed: S}}"
-        )));
-    }
-    Ok(Search::Grid)
+        _ if draft.work.early_stop.is_some() => {
+            "no rule in `early_stop`: it decides itself which beams go on"
+        }
+        Method::Population(_) if spec.checkpoints.is_none() => {
+            "`checkpoints`, from which each generation goes on"
+        }
+        Method::Hyperband(_) | Method::Population(_) => return Ok(()),
+    };
+    Err(c.error(format!("this search needs {lacks}")))
 }
 
 /// A field of the results: a name without control characters.
@@ -380,12 +233,17 @@ fn early_stop(
     c: &Cursor<'_>,
     objective: Option<&Objective>,
 ) -> Result<(Option<EarlyStop>, Option<Millis>), SpecError> {
-    let what = "{halving: {metric, rounds}}, {after: TIME} or both";
-    c.only(what, &["halving", "after"])?;
-    let rule = c
-        .get("halving")
-        .map(|h| halving(&h, objective))
-        .transpose()?;
+    let what =
+        "{halving: {metric, rounds}} or {hyperband: {metric, rounds}}, {after: TIME}, or both";
+    c.only(what, &["halving", "hyperband", "after"])?;
+    let rule = match (c.get("halving"), c.get("hyperband")) {
+        (Some(h), None) => Some(EarlyStop::Halving(halving(&h, objective)?)),
+        (None, Some(h)) => Some(EarlyStop::Hyperband(halving(&h, objective)?)),
+        (None, None) => None,
+        (Some(_), Some(h)) => {
+            return Err(h.error("halving together with hyperband: expected one of them"));
+        }
+    };
     let after = c.get("after").map(|after| after.duration()).transpose()?;
     let after = after.filter(|time| time.0 > 0);
     match (&rule, after) {
@@ -394,7 +252,7 @@ fn early_stop(
     }
 }
 
-fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<EarlyStop, SpecError> {
+fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<Halving, SpecError> {
     h.only(
         "a table of metric, rounds, factor, first and direction",
         &["metric", "rounds", "factor", "first", "direction"],
@@ -426,11 +284,11 @@ fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<EarlyStop, S
             }
         },
     };
-    Ok(EarlyStop::Halving(Halving {
+    Ok(Halving {
         metric,
         direction,
         rounds,
         factor,
         first,
-    }))
+    })
 }

@@ -73,7 +73,7 @@ fn name_of(path: &str) -> &str {
 }
 
 /// An absolute path, in one spelling.
-fn place(at: &str) -> Result<String, String> {
+pub(super) fn place(at: &str) -> Result<String, String> {
     let whole = match at.starts_with('/') {
         true => at.to_owned(),
         false => format!("{TASK_DIR}/{at}"),

@@ -1,5 +1,7 @@
 //! A metric in what a task prints while it runs.
 
+use serde_json::Value;
+
 use super::{LINE_MAX, METRIC_LINE_MAX, number, object};
 
 /// One report of a metric.
@@ -7,7 +9,7 @@ use super::{LINE_MAX, METRIC_LINE_MAX, number, object};
 pub struct MetricPoint {
     /// Its number among the lines that have the metric, from 1.
     pub step: u32,
-    /// Its value, finite.
+    /// Its value; NaN where the program printed that, or an infinity.
     pub value: f64,
     /// The line, as JSON.
     pub line: String,
@@ -72,7 +74,10 @@ impl MetricScanner {
         let text = String::from_utf8_lossy(&line);
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
         let read = object::read(text).ok()?;
-        let value = number(&serde_json::from_str(&read.text).ok()?, &self.metric)?;
+        let object: Value = serde_json::from_str(&read.text).ok()?;
+        object.get(&self.metric)?;
+        let value = number(&object, &self.metric);
+        let value = value.or_else(|| has_diverged(text, &self.metric).then_some(f64::NAN))?;
         self.steps = self.steps.saturating_add(1);
         let line = match read.text.len() > METRIC_LINE_MAX {
             true => serde_json::json!({ &*self.metric: value }).to_string(),
@@ -84,4 +89,13 @@ impl MetricScanner {
             line,
         })
     }
+}
+
+/// Whether a metric is no number because it has left the numbers, and not because the line has none for it.
+fn has_diverged(line: &str, metric: &str) -> bool {
+    let names = ['"', '\''].map(|quote| format!("{quote}{metric}{quote}"));
+    let after = names.iter().find_map(|name| line.split_once(name));
+    let value = after.and_then(|(_, rest)| rest.split([',', '}']).next());
+    let value = value.unwrap_or_default().to_ascii_lowercase();
+    value.contains("nan") || value.contains("inf")
 }

@@ -11,7 +11,7 @@ pub use metrics::{MetricPoint, MetricScanner};
 pub use object::Object;
 
 /// Longest line that is looked at for metrics, in bytes.
-pub const LINE_MAX: usize = 64 << 10;
+pub const LINE_MAX: usize = 4 << 20;
 /// Longest line that is kept with its metric; of a longer one the metric alone is.
 pub const METRIC_LINE_MAX: usize = 4 << 10;
 
@@ -31,5 +31,21 @@ pub fn number(result: &Value, field: &str) -> Option<f64> {
         Value::String(text) => text.trim().parse().ok(),
         value => value.as_f64(),
     };
-    number.filter(|n: &f64| n.is_finite())
+    // Plus zero makes -0 equal to 0.
+    number.filter(|n: &f64| n.is_finite()).map(|n| n + 0.0)
+}
+
+/// The field of a result that may be meant by a metric which it lacks.
+pub fn nearest_metric<'a>(metric: &str, result: &'a Value) -> Option<&'a str> {
+    let names = result.as_object()?.keys().map(String::as_str);
+    let wanted = metric.to_lowercase();
+    let is_part = |name: &&str| {
+        let name = name.to_lowercase();
+        name.len() > 2 && (wanted.contains(&name) || name.contains(&wanted))
+    };
+    let closest = names
+        .clone()
+        .filter(is_part)
+        .min_by_key(|name| name.len().abs_diff(metric.len()));
+    prism_types::nearest(metric, names).or(closest)
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::IsolationSpec;
+use prism_spec::{Chooser, IsolationSpec};
 use prism_types::{JobState, NodeId, Reason, SandboxId, SandboxState, TaskState};
 
 use super::draft::Draft;
+use super::job_draft::JobDraft;
 use crate::{Action, Change, Node, Placement, Plan, Reply, SandboxRecord, Subject, lacks, misfit};
 
 /// Most tasks that one node holds.
@@ -75,6 +76,7 @@ fn place(d: &mut Draft<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) ->
             *on_node += 1;
         }
     }
+    choose_points(job, &tasks);
     let lanes = most.min(job.placed_on(no)).max(before);
     d.set_lanes(p.job, no, lanes);
     let taken = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
@@ -94,6 +96,25 @@ fn place(d: &mut Draft<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) ->
         });
     }
     taken
+}
+
+/// A search that learns chooses a point as late as it can; later attempts have the same.
+fn choose_points(job: &mut JobDraft<'_>, tasks: &[(u32, u32)]) {
+    let (Some(work), Some(stored)) = (job.job.spec.sweep(), job.job.sweep()) else {
+        return;
+    };
+    let beams = stored.beams().iter().chain(&job.beams);
+    let history = beams.filter_map(|(index, beam)| Some((*index, beam.chosen.clone()?)));
+    let Some(mut chooser) = Chooser::new(work, history) else {
+        return;
+    };
+    for (index, _) in tasks {
+        if job.beam(*index).is_none_or(|beam| beam.chosen.is_none())
+            && let Some(chosen) = chooser.choose(*index)
+        {
+            job.beam_mut(*index).chosen = Some(chosen);
+        }
+    }
 }
 
 fn mark_running(d: &mut Draft<'_>, p: &Placement) {

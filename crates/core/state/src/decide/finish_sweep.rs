@@ -5,10 +5,7 @@ use prism_types::{JobId, Reason, Rejection, TaskState};
 use super::draft::Draft;
 use super::settle;
 use crate::job::aggregate_of;
-use crate::{BeamRecord, Reply, Subject};
-
-/// How the record of such a sweep tells of it.
-pub(crate) const FINISHED: &str = "finished on request";
+use crate::{Finish, Reply, Subject};
 
 pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
@@ -19,10 +16,25 @@ pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     if known.record.state.is_final() || known.record.cancel.is_some() {
         return refuse("is over, or about to be; nothing was changed");
     }
-    let aggregate = aggregate_of(&known.spec);
-    let Some(job) = d.job(id) else {
-        return Ok(Reply::Ok);
-    };
+    if known.finish() != Finish::Now && !known.beams_over() {
+        end_beams(d, id, "finished on request");
+    }
+    Ok(Reply::Ok)
+}
+
+/// Finishes the sweeps whose budget is used up.
+pub(super) fn tick(d: &mut Draft<'_>) {
+    let (state, now) = (d.state, d.now);
+    for (_, id) in state.index.budgets.iter().take_while(|(at, _)| *at <= now) {
+        if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
+            end_beams(d, *id, &format!("its budget of {budget} is used up"));
+        }
+    }
+}
+
+fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
+    let Some(job) = d.job(id) else { return };
+    let aggregate = aggregate_of(&job.job.spec);
     let is_beam = |index: &u32| Some(*index) != aggregate;
     let mut waiting = job.tasks_in(&[TaskState::Queued, TaskState::Retrying]);
     let mut placed = job.tasks_in(&[TaskState::Assigned, TaskState::Running]);
@@ -35,14 +47,17 @@ pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
         }
     }
     for index in &placed {
-        let beam = job.beam(*index).cloned().unwrap_or_default();
-        let stopped = true;
-        job.beams.insert(*index, BeamRecord { stopped, ..beam });
+        job.beam_mut(*index).stopped = true;
     }
-    let (begun, left) = (placed.len(), waiting.len());
-    let message = format!("{FINISHED}: {left} beams were not begun, and {begun} ended early");
-    job.record_mut().message.clone_from(&message);
+    job.sweep_mut().finish = Finish::Now;
+    let message = format!("{why}; beams that have no result yet are left out");
+    let record = job.record_mut();
+    // The aggregate is to run.
+    record.paused = false;
+    record.message = match record.message.is_empty() {
+        true => message.clone(),
+        false => format!("{message}; {}", record.message),
+    };
     settle::stop(d, id, placed, Reason::EarlyStopped);
     d.event("sweep.finishing", Subject::Job(id), None, message);
-    Ok(Reply::Ok)
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState};
+use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
 use super::draft::Draft;
+use super::job_draft::JobDraft;
 use super::{settle, single, some_tasks, submit};
 use crate::job::aggregate_of;
-use crate::{Action, Change, Job, Reply, State, Subject};
+use crate::{Action, Change, Finish, Job, Reply, State, Subject};
 
 fn over(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
@@ -114,45 +115,55 @@ pub(super) fn retry(
             format!("job {id} {which}"),
         ));
     }
-    // The aggregate saw results that are going to change.
-    let stale = aggregate.filter(|a| {
-        job.cell(*a)
-            .is_some_and(|c| c.state == TaskState::Completed)
-    });
-    for index in again.iter().copied().chain(stale) {
-        if let Some(cell) = job.cell(index) {
-            let renewed = cell.renewed();
-            let cell = match known.spec.single_instance && single::may_live(cell) {
-                true => renewed.retrying(Reason::Lost, now.after(LEASE_WAIT)),
-                false => renewed,
-            };
-            job.set(index, cell);
-        }
-        if let Some(beam) = job.beam(index).filter(|b| b.stopped).cloned() {
-            let beam = crate::BeamRecord {
-                stopped: false,
-                ..beam
-            };
-            job.beams.insert(index, beam);
-        }
-    }
-    let record = job.record_mut();
-    if record.state.is_final() {
-        record.state = JobState::Queued;
-        record.finished = None;
-    }
-    record.cancel = None;
-    record.message = String::new();
-    record.waiting_for = waiting_for;
-    record.failure_events = 0;
+    reopen(job, &again, now);
+    job.record_mut().waiting_for = waiting_for;
     let tasks = u32::try_from(again.len()).unwrap_or(u32::MAX);
     let message = format!("{tasks} tasks run again");
     d.event("job.retried", Subject::Job(id), None, message);
     Ok(Reply::Retried { tasks })
 }
 
+/// Lets a job go on, with these tasks once more.
+pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
+    let spec = &job.job.spec;
+    // The aggregate saw results that are going to change.
+    let stale =
+        aggregate_of(spec).filter(|a| job.cell(*a).is_some_and(|c| c.state != TaskState::Queued));
+    for index in again.iter().copied().chain(stale) {
+        if let Some(cell) = job.cell(index) {
+            let renewed = cell.renewed();
+            let cell = match spec.single_instance && single::may_live(cell) {
+                true => renewed.retrying(Reason::Lost, now.after(LEASE_WAIT)),
+                false => renewed,
+            };
+            job.set(index, cell);
+        }
+        if job.beam(index).is_some_and(|b| b.stopped) {
+            job.beam_mut(index).stopped = false;
+        }
+    }
+    if job.job.finish() != Finish::No {
+        let left_out = job.counts.of(TaskState::Cancelled) > 0;
+        job.sweep_mut().finish = if left_out {
+            Finish::Earlier
+        } else {
+            Finish::No
+        };
+    }
+    let record = job.record_mut();
+    if record.state.is_final() {
+        record.state = JobState::Queued;
+        record.finished = None;
+        // It has its budget once more.
+        record.started = record.started.filter(|_| spec.budget.is_none());
+    }
+    record.cancel = None;
+    record.message = String::new();
+    record.failure_events = 0;
+}
+
 /// Whether tasks of it may begin anew now.
-fn can_retry(job: &Job, aggregate: Option<u32>) -> Result<(), Rejection> {
+pub(super) fn can_retry(job: &Job, aggregate: Option<u32>) -> Result<(), Rejection> {
     let id = job.id();
     let not_now = |why: String| Err(Rejection::retryable(Reason::WrongState, why));
     if job.record.cancel.is_some() && !job.record.state.is_final() {
@@ -180,7 +191,7 @@ fn waiting_for_it(state: &State, id: JobId) -> BTreeSet<JobId> {
 }
 
 /// The jobs that this one still has to wait for.
-fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>, Rejection> {
+pub(super) fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>, Rejection> {
     let mut waiting = BTreeSet::new();
     for dep in &job.record.after {
         let state = d.state.jobs.get(dep).map(|j| j.record.state);

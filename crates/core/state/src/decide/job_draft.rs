@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use prism_types::{JobId, NodeNo, Reason, Resources, TaskState};
 
-use crate::job::{aggregate_of, beams_over, locate};
+use crate::job::{beams_over, in_turn, locate};
+use crate::sweep::rung_at;
 use crate::{
     BLOCK, BeamRecord, Block, Cell, Change, Counts, Job, JobRecord, ResultRecord, SweepRecord,
 };
@@ -25,7 +26,7 @@ pub(crate) struct JobDraft<'a> {
     /// Lanes that differ from the state.
     lanes: BTreeMap<NodeNo, u32>,
     pub lanes_total: u32,
-    pub sweep: Option<SweepRecord>,
+    sweep: Option<SweepRecord>,
     pub beams: BTreeMap<u32, BeamRecord>,
     /// Copies of the rungs that this decision writes.
     pub rungs: BTreeMap<u32, Vec<(f64, u32)>>,
@@ -133,7 +134,7 @@ impl<'a> JobDraft<'a> {
     /// What each of the tasks is given that may begin now.
     pub fn each(&self) -> Resources {
         let spec = &self.job.spec;
-        let over = aggregate_of(spec).is_some_and(|a| beams_over(&self.counts, a));
+        let over = beams_over(spec, &self.counts);
         let own = spec.aggregate_resources.filter(|_| over);
         own.unwrap_or(spec.resources)
     }
@@ -160,11 +161,33 @@ impl<'a> JobDraft<'a> {
         let Some(beam) = self.beam(index).filter(|b| !b.rungs.is_empty()).cloned() else {
             return;
         };
+        let Some(rule) = self.job.spec.sweep().and_then(|s| s.early_stop.as_ref()) else {
+            return;
+        };
         for rung in 0..u32::try_from(beam.rungs.len()).unwrap_or(u32::MAX) {
-            self.rung(rung).retain(|(_, other)| *other != index);
+            self.rung(rung_at(rule, index, rung))
+                .retain(|(_, other)| *other != index);
         }
         let rungs = Vec::new();
         self.beams.insert(index, BeamRecord { rungs, ..beam });
+    }
+
+    pub fn sweep(&self) -> Option<&SweepRecord> {
+        self.sweep
+            .as_ref()
+            .or(self.job.sweep().map(|sweep| &sweep.record))
+    }
+
+    pub fn sweep_mut(&mut self) -> &mut SweepRecord {
+        let record = self.sweep().cloned().unwrap_or_default();
+        self.sweep.insert(record)
+    }
+
+    pub fn beam_mut(&mut self, index: u32) -> &mut BeamRecord {
+        let stored = self.job.sweep().and_then(|sweep| sweep.beam(index));
+        self.beams
+            .entry(index)
+            .or_insert_with(|| stored.cloned().unwrap_or_default())
     }
 
     pub fn beam(&self, index: u32) -> Option<&BeamRecord> {
@@ -184,10 +207,9 @@ impl<'a> JobDraft<'a> {
 
     /// Whether a task may be placed as far as the order within the job goes.
     pub fn in_turn(&self, index: u32) -> bool {
-        match aggregate_of(&self.job.spec) {
-            Some(aggregate) if index == aggregate => beams_over(&self.counts, aggregate),
-            _ => true,
-        }
+        in_turn(&self.job.spec, &self.counts)
+            .iter()
+            .any(|open| open.contains(&index))
     }
 
     /// Whether tasks may be placed at all.

@@ -4,8 +4,10 @@
 //! changes at the end. Called by the control loop only.
 
 mod assign;
+mod best_of;
 mod draft;
 mod drain;
+mod extend;
 mod finish;
 mod finish_sweep;
 mod gossip;
@@ -15,6 +17,7 @@ mod job_draft;
 mod join;
 mod namespace;
 mod node;
+mod objective;
 mod progress;
 mod recover;
 mod restore;
@@ -28,7 +31,6 @@ mod task;
 mod tick;
 mod token;
 
-pub(crate) use finish_sweep::FINISHED;
 use std::sync::Arc;
 
 use prism_types::{Millis, Reason, Rejection, TimeMs};
@@ -89,6 +91,7 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::CancelJob { id } => job::cancel(d, *id),
         Command::CancelTasks { id, tasks } => some_tasks::cancel(d, *id, tasks),
         Command::FinishSweep { id } => finish_sweep::finish(d, *id),
+        Command::ExtendSweep { to, retry } => extend::extend(d, to, *retry),
         Command::PauseJob { id } => job::pause(d, *id),
         Command::ResumeJob { id } => job::resume(d, *id),
         Command::RetryJob { id } => job::retry(d, *id, None),

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::{EarlyStop, Halving};
+use prism_spec::{Direction, Halving};
 use prism_types::{JobId, NodeId, Reason, TaskRef};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
 use super::task::{counted, held, node_no};
 use crate::job::aggregate_of;
-use crate::sweep::{compare, gives_up, place, rung_step};
+use crate::sweep::{compare, gives_up, place, rung_at, rung_step};
 use crate::{Action, BeamRecord, METRIC_LINE_MAX, Metric, Reply};
 
 pub(super) fn progress(d: &mut Draft<'_>, node: NodeId, metrics: &[Metric]) -> Reply {
@@ -42,19 +42,28 @@ pub(super) fn progress(d: &mut Draft<'_>, node: NodeId, metrics: &[Metric]) -> R
 fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
     let index = m.task.index;
     let beam = job.job.sweep.is_some() && aggregate_of(&job.job.spec) != Some(index);
-    let sound = m.step > 0 && m.value.is_finite();
-    if !beam || !sound || m.line.len() > METRIC_LINE_MAX {
+    if !beam || m.step == 0 || m.line.len() > METRIC_LINE_MAX {
         return false;
     }
-    let old = job.beam(index).cloned().unwrap_or_default();
+    let mut old = job.beam(index).cloned().unwrap_or_default();
     let known = old.attempt == m.task.attempt && m.step <= old.step;
     if known {
         return false;
     }
+    let value = match job.job.spec.sweep().and_then(|sweep| sweep.watched()) {
+        _ if m.value.is_finite() => m.value,
+        Some((_, Direction::Minimize)) => f64::INFINITY,
+        _ => f64::NEG_INFINITY,
+    };
+    if value.is_infinite() {
+        // What has diverged is the worst, and decides about nobody.
+        job.leave_rungs(index);
+        old.rungs.fill(value);
+    }
     let new = BeamRecord {
         attempt: m.task.attempt,
         step: m.step,
-        value: m.value,
+        value,
         line: Arc::clone(&m.line),
         ..old
     };
@@ -65,27 +74,26 @@ fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
 /// Moves a beam onto the rungs that its last metric reaches; true if the rule now gives it up.
 fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
     let spec = Arc::clone(&job.job.spec);
-    let Some(EarlyStop::Halving(halving)) = spec.sweep().and_then(|s| s.early_stop.as_ref()) else {
+    let Some(rule) = spec.sweep().and_then(|s| s.early_stop.as_ref()) else {
         return false;
     };
-    let Some(beam) = job.beam(index).cloned() else {
+    let Some(mut beam) = job.beam(index).filter(|beam| !beam.stopped).cloned() else {
         return false;
     };
-    let mut beam = beam;
-    let was_stopped = beam.stopped;
+    let halving = rule.halving();
     let reached = u32::try_from(beam.rungs.len()).unwrap_or(u32::MAX);
     for rung in reached..halving.rounds {
         if u64::from(beam.step) < rung_step(halving, rung) {
             break;
         }
-        let (rank, all) = climb(job, halving, rung, beam.value, index);
+        let (rank, all) = climb(job, halving, rung_at(rule, index, rung), beam.value, index);
         beam.rungs.push(beam.value);
-        if gives_up(halving, rank, all) {
+        if rung >= rule.bracket(index) && gives_up(halving, rank, all) {
             beam.stopped = true;
             break;
         }
     }
-    let stop = beam.stopped && !was_stopped;
+    let stop = beam.stopped;
     job.beams.insert(index, beam);
     stop
 }
@@ -93,6 +101,9 @@ fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
 /// Puts a beam on a rung; how many are better there, and how many are there now.
 fn climb(job: &mut JobDraft<'_>, h: &Halving, rung: u32, value: f64, index: u32) -> (usize, usize) {
     let standing = job.rung(rung);
+    if value.is_infinite() {
+        return (standing.len(), standing.len() + 1);
+    }
     if let Err(at) = place(standing, h.direction, value, index) {
         standing.insert(at, (value, index));
     }

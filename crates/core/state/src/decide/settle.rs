@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::draft::Draft;
-use super::{finish, finish_sweep};
+use super::{best_of, finish};
 use crate::job::{aggregate_of, beams_over};
-use crate::{Action, JobRecord, Subject};
+use crate::{Action, Finish, JobRecord, Subject};
 
 /// Settles every touched job, and the jobs touched by that.
 pub(super) fn settle(d: &mut Draft<'_>) {
     let mut todo = d.touched_jobs();
     while let Some(id) = todo.pop() {
+        best_of::when_released(d, id);
         limit_failures(d, id);
         drop_aggregate(d, id);
         shrink_lanes(d, id);
@@ -41,7 +42,8 @@ fn drop_aggregate(d: &mut Draft<'_>, id: JobId) {
     let Some(index) = aggregate_of(&job.job.spec) else {
         return;
     };
-    let nothing = beams_over(&job.counts, index) && job.counts.of(TaskState::Completed) == 0;
+    let nothing =
+        beams_over(&job.job.spec, &job.counts) && job.counts.of(TaskState::Completed) == 0;
     if let Some(cell) = job.cell(index)
         && nothing
         && cell.state == TaskState::Queued
@@ -82,7 +84,7 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         // What was not begun was not wanted any more.
         None if completed > 0
             && failed == 0
-            && job.record().message.starts_with(finish_sweep::FINISHED) =>
+            && job.sweep().is_some_and(|sweep| sweep.finish != Finish::No) =>
         {
             JobState::Completed
         }

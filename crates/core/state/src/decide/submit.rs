@@ -7,7 +7,7 @@ use prism_spec::{ANYHOW, JobSpec};
 use prism_types::{JobId, JobState, Reason, Rejection};
 
 use super::draft::Draft;
-use super::{group, settle};
+use super::{best_of, group, settle};
 use crate::view::{files_of, not_found};
 use crate::{Change, Job, JobRecord, Reply, State, Subject, Submission};
 
@@ -19,6 +19,7 @@ const AFTER_MAX: usize = 1_024;
 pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejection> {
     check(d.state, s)?;
     let After { needed, anyhow } = resolve(d.state, &s.spec)?;
+    best_of::check(d.state, &s.spec, s.id)?;
     let after = needed;
     let state_of = |id: &JobId| d.state.jobs.get(id).map(|j| j.record.state);
     let broken = after
@@ -33,12 +34,14 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
     let lives = |id: &JobId| state_of(id).is_some_and(|state| !state.is_final());
     waiting_for.extend(anyhow.into_iter().filter(lives));
     waiting_for.extend(earlier(d.state, &s.spec));
-    for (sha, content) in &s.blobs {
-        if !d.state.has_blob(sha) {
-            let change = Change::Blob(sha.as_str().into(), Arc::clone(content));
-            d.changes.push(change);
+    let filled = match waiting_for.is_empty() {
+        true => {
+            best_of::filled(d, &s.spec, s.id).map_err(|why| Rejection::new(Reason::Invalid, why))?
         }
-    }
+        false => None,
+    };
+    let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
+    keep_blobs(d, s);
     let record = JobRecord {
         id: s.id,
         state: JobState::Queued,
@@ -47,7 +50,7 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
         finished: None,
         paused: false,
         cancel: None,
-        message: String::new(),
+        message: spec.sweep().and_then(|s| s.repeats()).unwrap_or_default(),
         after: after.into_iter().collect(),
         waiting_for,
         seed: s.seed,
@@ -57,12 +60,19 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
     let message = format!("{} accepted with {} tasks", s.spec.name, record.tasks);
     d.event("job.submitted", Subject::Job(s.id), None, message);
     match broken {
-        None => d
-            .changes
-            .push(Change::JobAdded(record, Arc::clone(&s.spec))),
+        None => d.changes.push(Change::JobAdded(record, spec)),
         Some(dep) => add_cancelled(d, s, record, dep),
     }
     Ok(Reply::JobCreated { id: s.id })
+}
+
+pub(super) fn keep_blobs(d: &mut Draft<'_>, s: &Submission) {
+    for (sha, content) in &s.blobs {
+        if !d.state.has_blob(sha) {
+            let change = Change::Blob(sha.as_str().into(), Arc::clone(content));
+            d.changes.push(change);
+        }
+    }
 }
 
 /// Of a job that runs once at a time, those of its name that are not over. However they end, this one goes on.
@@ -99,7 +109,6 @@ fn add_cancelled(d: &mut Draft<'_>, s: &Submission, record: JobRecord, dep: &Job
 }
 
 fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
-    let invalid = |message: String| Err(Rejection::new(Reason::Invalid, message));
     if state.jobs.contains_key(&s.id) {
         return Err(Rejection::new(
             Reason::Conflict,
@@ -112,6 +121,11 @@ fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
             format!("{UNFINISHED_MAX} jobs are not over yet; wait for some, or cancel some"),
         ));
     }
+    check_spec(state, s)
+}
+
+pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection> {
+    let invalid = |message: String| Err(Rejection::new(Reason::Invalid, message));
     let tasks = s.spec.task_count();
     if tasks == 0 || tasks > JobSpec::TASKS_MAX {
         return invalid(format!(

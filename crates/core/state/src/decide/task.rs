@@ -83,19 +83,8 @@ pub(super) fn give_back(d: &mut Draft<'_>, id: JobId, index: u32, why: GiveBack)
     let Some(no) = cell.placed_on() else { return };
     match (job.stop_reason(index), why) {
         (Some(Reason::EarlyStopped), _) => {
-            let line = job.beam(index).map(|b| b.line.clone());
-            let record = ResultRecord {
-                result: line,
-                ..without_report(index, cell, no, now, "it was stopped early")
-            };
-            end(
-                d,
-                id,
-                cell,
-                record,
-                TaskState::Completed,
-                Some(Reason::EarlyStopped),
-            );
+            let record = without_report(index, cell, no, now, "it was stopped early");
+            stopped_early(d, id, cell, record);
         }
         (Some(reason), _) => job.set(index, cell.ended(TaskState::Cancelled, Some(reason))),
         (None, GiveBack::Evicted) if job.job.spec.single_instance => {
@@ -190,11 +179,30 @@ pub(super) fn end(
 ) {
     let Some(job) = d.job(id) else { return };
     job.set(record.index, cell.ended(state, reason));
-    job.push_result(ResultRecord {
+    let record = ResultRecord {
         state,
         reason,
         ..record
-    });
+    };
+    if job.job.sweep.is_none() {
+        return job.push_result(record);
+    }
+    job.push_result(record.clone());
+    super::objective::ended(d, id, &record);
+}
+
+/// Ends a beam with what it has reached. One that had reached nothing when its sweep finished is as one that was not begun.
+pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record: ResultRecord) {
+    let beam = d.job(id).and_then(|job| job.beam(record.index));
+    let line = beam
+        .filter(|beam| beam.attempt == cell.attempt)
+        .map(|beam| beam.line.clone());
+    record.result = record.result.or(line);
+    let (state, reason) = match record.result {
+        Some(_) => (TaskState::Completed, Reason::EarlyStopped),
+        None => (TaskState::Cancelled, Reason::Cancelled),
+    };
+    end(d, id, cell, record, state, Some(reason));
 }
 
 fn failure_event(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{Reason, TaskState};
 
 use super::draft::Draft;
-use super::{drain, sandbox};
+use super::{drain, finish_sweep, sandbox};
 use crate::{Change, Reply};
 
 /// Most timers of one kind that one tick handles.
@@ -36,6 +36,7 @@ pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
         }
     }
     drain::tick(d);
+    finish_sweep::tick(d);
     let timers = index.join_token_timer.iter();
     for (_, id) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
         d.changes.push(Change::JoinTokenRemoved(*id));

@@ -247,6 +247,8 @@ pub fn spec(work: Work) -> JobSpec {
         volumes: Vec::new(),
         time_counts: false,
         aggregate_resources: None,
+        budget: None,
+        checkpoints: None,
     }
 }
 

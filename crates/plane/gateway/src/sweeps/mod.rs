@@ -1,11 +1,13 @@
 //! `/sweeps`: a sweep with its beams, made of its job, its tasks and their recorded results.
 
+mod extend;
 mod whole;
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
+pub(crate) use extend::extend;
 use prism_api::{BeamStatus, BestBeam, ObjectiveView, SweepSummary, SweepView};
 use prism_spec::Direction;
 use prism_state::Job;
@@ -18,17 +20,16 @@ use crate::app::App;
 use crate::ask::Ask;
 use crate::list::{limit, page};
 use crate::refuse::{Answered, Refusal};
-use crate::tasks::{self, TaskRow};
+use crate::tasks::TaskRow;
 use crate::{answer, jobs, stream};
 
 fn best(job: &Job) -> Option<BestBeam> {
-    let best = job.sweep()?.best()?;
-    let (point, runner) = tasks::beam(job.spec(), best.index)?;
+    let best = job.best()?;
     Some(BestBeam {
         index: best.index,
-        point,
-        runner,
-        result: serde_json::from_str(&best.result).ok()?,
+        point: serde_json::from_str(&best.point).ok()?,
+        runner: best.runner,
+        result: serde_json::from_str(&best.result?).ok()?,
     })
 }
 
@@ -51,10 +52,8 @@ fn summary(job: &Job) -> SweepSummary {
 
 /// The best beam as JSON that has lost nothing.
 fn best_text(job: &Job) -> Option<String> {
-    let work = job.spec().sweep()?;
-    let best = job.sweep()?.best()?;
-    let point = work.point_text(work.beam(best.index)?.0)?;
-    let texts = [("point", &*point), ("result", &*best.result)];
+    let best = job.best()?;
+    let texts = [("point", &*best.point), ("result", best.result.as_deref()?)];
     Some(with_texts(&self::best(job)?, &texts))
 }
 
@@ -90,7 +89,7 @@ fn frame(job: &Job) -> Option<(SweepView, Option<String>)> {
             .to_owned(),
             metric: o.metric.clone(),
         }),
-        parameters: work.space.iter().map(|(name, _)| name.clone()).collect(),
+        parameters: work.parameters(),
         runners: work.runners.iter().map(|r| r.name.clone()).collect(),
         completed: Vec::new(),
         pending: Vec::new(),

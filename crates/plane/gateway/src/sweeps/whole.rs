@@ -1,7 +1,6 @@
 //! A sweep with all its beams, written while it is sent: there may be a million, and a result has up to 64 KiB. Points and results are sent as
 //! the text that they are, so that no number is changed.
 
-use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -74,12 +73,12 @@ impl Beams {
             true => tasks::records(&self.app, self.id, self.next, BATCH).await?,
             false => tasks::Records::none(end),
         };
-        let lines = self.stopped_lines(&rows).await;
         let until = records.until.min(end);
         for row in rows.into_iter().take_while(|row| row.task.index < until) {
             let record = tasks::record_of(&row, &mut records);
             let recorded = record.as_ref().and_then(|record| record.result.clone());
-            let result = recorded.or_else(|| lines.get(&row.task.index).cloned());
+            let was_stopped = row.task.reason == Some(Reason::EarlyStopped);
+            let result = recorded.or_else(|| row.line.clone().filter(|_| was_stopped));
             self.read.push_back(Found {
                 // A node may send anything.
                 result: result.filter(|text| prism_spec::is_json(text)),
@@ -91,40 +90,20 @@ impl Beams {
         Ok(())
     }
 
-    /// The last metric lines of beams that the rule gave up: their results when nothing better was recorded.
-    async fn stopped_lines(&self, rows: &[TaskRow]) -> BTreeMap<u32, Arc<str>> {
-        let stopped = rows
-            .iter()
-            .filter(|r| r.task.reason == Some(Reason::EarlyStopped));
-        let stopped: Vec<u32> = stopped.map(|r| r.task.index).collect();
-        if stopped.is_empty() {
-            return BTreeMap::new();
-        }
-        let lines = self.app.control.read(|s| {
-            let sweep = s.job(self.id).and_then(Job::sweep);
-            let line = |index: &u32| Some((*index, sweep?.beam(*index)?.line.clone()));
-            stopped.iter().filter_map(line).collect()
-        });
-        lines.await
-    }
-
-    /// The point of a beam as JSON, and its runner; `None` for the aggregate.
-    fn beam(&self, index: u32) -> Option<(String, String)> {
-        let sweep = self.spec.sweep()?;
-        let (point, runner) = sweep.beam(index)?;
-        let runner = sweep.runners.get(usize::try_from(runner).ok()?)?;
-        Some((sweep.point_text(point)?, runner.name.clone()))
-    }
-
     /// A beam that is over, as clients see it.
     fn completed(&self, found: &Found) -> Option<String> {
-        let index = found.row.task.index;
-        let (point, runner) = self.beam(index)?;
+        let BeamRow {
+            index,
+            point,
+            runner,
+            ..
+        } = found.row.beam(&self.spec)?;
         let report = found.record.as_ref().map(|record| &record.report);
         let view = BeamView {
             index,
             point: Map::new(),
             runner,
+            parent: found.row.chosen.as_ref().and_then(|chosen| chosen.parent),
             status: status_of(&found.row)?,
             result: None,
             reason: found.row.task.reason,
@@ -140,20 +119,29 @@ impl Beams {
         Some(with_texts(&view, &[("point", &point), ("result", result)]))
     }
 
-    fn pending(&self, (index, status): (u32, &str)) -> Option<String> {
-        let (point, runner) = self.beam(index)?;
+    fn pending(&self, row: &TaskRow) -> Option<String> {
+        let BeamRow {
+            index,
+            point,
+            runner,
+            ..
+        } = row.beam(&self.spec)?;
         let view = PendingBeam {
             index,
             point: Map::new(),
             runner,
-            status: status.to_owned(),
+            status: word(row),
+            metrics: row
+                .line
+                .as_ref()
+                .and_then(|line| serde_json::from_str(line).ok()),
         };
         Some(with_texts(&view, &[("point", &point)]))
     }
 
     /// One beam as runner, output and status.
     fn output(&self, found: &Found) -> Option<String> {
-        let (_, runner) = self.beam(found.row.task.index)?;
+        let runner = found.row.beam(&self.spec)?.runner;
         let status = status_of(&found.row).map(|status| status.to_string());
         let output = found.result.as_deref().filter(|_| status.is_some());
         let view = RunnerOutput {
@@ -165,15 +153,11 @@ impl Beams {
     }
 
     fn row(&self, found: &Found) -> Option<BeamRow> {
-        let index = found.row.task.index;
-        let (point, runner) = self.beam(index)?;
         Some(BeamRow {
-            index,
-            runner,
-            point,
             status: status_of(&found.row)?.to_string(),
             reason: found.row.task.reason.map(|reason| reason.to_string()),
             result: found.result.clone(),
+            ..found.row.beam(&self.spec)?
         })
     }
 }
@@ -271,7 +255,7 @@ async fn write_whole(
     let mut to = Writer::new(sink);
     let from_start = beams.clone();
     // Whoever was not over when its turn came is told as such, whatever has become of it since.
-    let mut waiting: Vec<(u32, String)> = Vec::new();
+    let mut waiting: Vec<TaskRow> = Vec::new();
     let mut last = None;
     let runners = frame.runners.len();
     let Ok(Value::Object(fields)) = serde_json::to_value(&frame) else {
@@ -286,10 +270,10 @@ async fn write_whole(
                 to.add("[").await?;
                 while let Some(found) = beams.next().await? {
                     let index = found.row.task.index;
-                    if beams.beam(index).is_none() {
+                    if beams.spec.sweep().is_some_and(|s| s.is_aggregate(index)) {
                         last = Some(aggregate(&found));
                     } else if status_of(&found.row).is_none() {
-                        waiting.push((index, word(&found.row)));
+                        waiting.push(found.row);
                     } else {
                         to.item(&mut count, beams.completed(&found)).await?;
                     }
@@ -298,8 +282,8 @@ async fn write_whole(
             }
             "pending" => {
                 to.add("[").await?;
-                for (index, status) in &waiting {
-                    to.item(&mut count, beams.pending((*index, status))).await?;
+                for row in &waiting {
+                    to.item(&mut count, beams.pending(row)).await?;
                 }
                 to.add("]").await?;
             }
@@ -338,9 +322,8 @@ pub(super) async fn write_completed(mut beams: Beams, sink: Sink) {
 pub(super) async fn columns(mut beams: Beams) -> Answered<Columns> {
     let spec = Arc::clone(&beams.spec);
     let sweep = spec.sweep();
-    let parameters = sweep.iter().flat_map(|sweep| &sweep.space);
+    let parameters = sweep.iter().flat_map(|sweep| sweep.parameters());
     let objective = sweep.and_then(|sweep| sweep.objective.as_ref());
-    let parameters = parameters.map(|(name, _)| name.clone());
     let mut columns = Columns::new(parameters, objective.map(|o| o.metric.as_str()));
     while let Some(found) = beams.next().await? {
         if let Some(row) = beams.row(&found) {

@@ -25,7 +25,7 @@ async fn messages_arrive_in_order_both_ways() {
         tasks: vec![AssignedTask {
             index: 0,
             attempt: 1,
-            results: Some(vec![9; 3 << 20].into()),
+            input: Some(vec![9; 3 << 20].into()),
         }],
     };
     b.control.to_worker.send(large.clone()).await.unwrap();

@@ -108,17 +108,14 @@ impl Worker {
         }
     }
 
-    /// Watches a task's output if its sweep stops beams early.
+    /// Watches a task's output if its sweep has a metric.
     pub(super) fn watch_metrics(&mut self, task: TaskRef) {
         let Some(sweep) = self.jobs.get(&task.job).and_then(|spec| spec.sweep()) else {
             return;
         };
-        let Some(prism_spec::EarlyStop::Halving(rule)) = &sweep.early_stop else {
-            return;
-        };
-        if sweep.aggregate_index() != Some(task.index) {
+        if sweep.watched().is_some() && !sweep.is_aggregate(task.index) {
             let dir = launch::task_logs(&self.shared.config.data_dir, task);
-            self.reports.watch(task, dir, &rule.metric);
+            self.reports.watch(task, dir, sweep);
         }
     }
 }

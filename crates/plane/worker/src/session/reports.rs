@@ -13,7 +13,7 @@ use prism_types::{Bytes, RunId, RunReport, SandboxId, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::Shared;
-use crate::metrics::Watcher;
+use crate::metrics::{Wanted, Watcher};
 use crate::{PlainInstead, inputs, launch, outcome, retention};
 
 /// Outcomes in one message.
@@ -251,12 +251,13 @@ impl Reports {
             }
             let data_dir = &shared.config.data_dir;
             // Of a task from before this program's start the job may not be known.
-            let metric = match spec.is_none_or(|s| s.sweep().is_some()) {
-                true => inputs::metric_of(data_dir, task),
-                false => None,
+            let wanted = match spec {
+                Some(spec) => spec.sweep().map(Wanted::of),
+                None => inputs::wanted(data_dir, task.job),
             };
+            let wanted = wanted.filter(|w| w.aggregate != Some(task.index));
             let logs = launch::task_logs(data_dir, task);
-            let outcome = outcome::collect(task, report, &logs, metric.as_deref());
+            let outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
             if has_disk {
                 let scratch = launch::scratch(data_dir, &RunId::task(task));
                 if let Err(e) = shared.files.discard(&scratch) {
@@ -325,12 +326,12 @@ impl Reports {
         }
     }
 
-    pub(super) fn watch(&mut self, task: TaskRef, dir: PathBuf, metric: &str) {
+    pub(super) fn watch(&mut self, task: TaskRef, dir: PathBuf, sweep: &prism_spec::SweepWork) {
         self.watching = true;
         self.watcher
             .lock()
             .expect("no holder of this lock panics")
-            .add(task, dir, metric);
+            .add(task, dir, sweep);
     }
 
     /// Looks at the output of the watched tasks, on a blocking thread.

@@ -90,10 +90,7 @@ fn cell(value: &Value) -> String {
 }
 
 fn line<'a>(cells: impl Iterator<Item = &'a str>) -> String {
-    let quoted = cells.map(|cell| match cell.contains([',', '"', '\r', '\n']) {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")),
-        false => cell.to_owned(),
-    });
+    let quoted = cells.map(prism_spec::csv_cell);
     quoted.collect::<Vec<_>>().join(",") + "\n"
 }
 

@@ -23,7 +23,8 @@ use crate::several;
 pub(crate) use logs::{copy, follow_output};
 pub use results::{compact, csv, parsed, table as task_table};
 pub use submit::send;
-pub use wait::{Follow, LOOK_MIN, best, ended, interruptible, scalar};
+pub use submit::warn;
+pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 pub use what::WhatArgs;
 
 /// Label by which `run` finds its runs again.

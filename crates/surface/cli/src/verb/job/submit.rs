@@ -90,7 +90,7 @@ pub async fn send(
 }
 
 /// Says so at once where no machine that is there now can ever run it.
-async fn warn(id: &str, server: &Server, out: &Out) {
+pub async fn warn(id: &str, server: &Server, out: &Out) {
     const NEVER: &[&str] = &["lacks ", "has only ", "does not allow ", "can make no "];
     let answer = server.ask(Ask::new(Op::Explain).at(id)).await;
     let Ok(Ok(explained)) = answer.map(|answer| typed::<ExplainView>(&answer)) else {

@@ -315,11 +315,22 @@ pub fn best(beam: &BestBeam, objective: Option<&ObjectiveView>) -> String {
         let point: Vec<String> = beam
             .point
             .iter()
-            .map(|(k, v)| format!("{k}={}", scalar(v)))
+            .map(|(k, v)| format!("{k}={}", exact(v)))
             .collect();
         text.push_str(&format!(" at {}", point.join(" ")));
+        if beam.runner != "main" {
+            text.push_str(&format!(" by {}", beam.runner));
+        }
     }
     text
+}
+
+/// A value as a beam got it, to be typed again.
+pub fn exact(v: &Value) -> String {
+    match v {
+        Value::Number(n) => n.to_string(),
+        other => scalar(other),
+    }
 }
 
 /// A value as people read it: numbers short, text without quotes.
@@ -349,7 +360,7 @@ mod tests {
         };
         assert_eq!(
             best(&beam, Some(&objective)),
-            "best accuracy=0.9667 at lr=0.03001 hidden=32"
+            "best accuracy=0.9667 at lr=0.0300123 hidden=32"
         );
     }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use prism_api::{JobView, Op};
 use prism_client::Ask;
 use prism_spec::Submission;
-use prism_types::{JobId, JobState};
+use prism_types::{JobId, JobState, Reason};
 
 use super::by_hand;
 use crate::exit::Failure;
 use crate::listing::pages;
 use crate::output::{Out, human};
-use crate::server::{Server, typed_all};
+use crate::server::{Server, typed, typed_all};
 use crate::unsent::Origin;
 use crate::verb::job::{self, Follow, RUN_LABEL as LABEL};
 
@@ -81,7 +81,77 @@ impl Drive<'_> {
                     .await?;
             }
         }
-        self.submit(runs.iter().map(|r| r.id).max()).await
+        let other = match runs.is_empty() {
+            true => self.last_sweep().await?,
+            false => None,
+        };
+        if let Some(other) = other.as_ref().filter(|_| !new)
+            && self.extends(other, alone).await?
+        {
+            return Ok(other.id.to_string());
+        }
+        self.submit(runs.iter().chain(&other).map(|r| r.id).max())
+            .await
+    }
+
+    /// The newest run of a sweep's name, whatever its file had in it.
+    async fn last_sweep(&self) -> Result<Option<JobView>, Failure> {
+        let spec = &self.submission.spec;
+        if spec.sweep().is_none() {
+            return Ok(None);
+        }
+        let ask = Ask::new(Op::JobGet)
+            .at(spec.name.as_str())
+            .query("namespace", &spec.namespace);
+        match self.server.ask(ask).await {
+            Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
+            answer => typed(&answer?).map(Some),
+        }
+    }
+
+    /// Has a sweep go on with this file, if all that it has computed is part of it.
+    async fn extends(&self, sweep: &JobView, alone: bool) -> Result<bool, Failure> {
+        let id = sweep.id.to_string();
+        if alone && !sweep.status.is_final() {
+            // It was interrupted, and has just begun its beams again as the earlier file said.
+            match self.server.ask(Ask::new(Op::JobCancel).at(&*id)).await {
+                Err(e) if e.reason() != Some(Reason::WrongState) => return Err(e),
+                _ => {
+                    Follow::unseen()
+                        .until_over(self.server, &id, self.often)
+                        .await?
+                }
+            };
+        }
+        let ask = Ask::new(Op::SweepExtend).at(id).query("exact", true);
+        let ask = ask.query("namespace", &self.submission.spec.namespace);
+        match self.server.ask(ask.json(&self.labelled().to_wire())).await {
+            Ok(answer) => {
+                let said = crate::verb::sweep::extended(&typed(&answer)?);
+                self.out.note(&format!("{said}; --new starts anew"));
+                Ok(true)
+            }
+            Err(e) if e.reason() == Some(Reason::WrongState) => {
+                Err(e.next("repeat it then, or start anew with --new"))
+            }
+            Err(e)
+                if matches!(
+                    e.reason(),
+                    Some(Reason::Conflict | Reason::NotFound | Reason::DependencyFailed)
+                ) =>
+            {
+                self.out.note(&format!("starting anew: {}", e.message()));
+                Ok(false)
+            }
+            Err(e) => Err(e),
+        }
+    }
+
+    fn labelled(&self) -> Submission {
+        let mut submission = self.submission.clone();
+        let labels = &mut submission.spec.labels;
+        labels.insert(LABEL.to_owned(), self.digest.to_owned());
+        submission
     }
 
     /// Whether a run that is over is the one that is meant: its failed tasks run again, or its result is yet to be shown.
@@ -117,28 +187,27 @@ impl Drive<'_> {
 
     /// Starts one after the `last`. Sent twice, it is the same one.
     async fn submit(&self, last: Option<JobId>) -> Result<String, Failure> {
-        let mut submission = self.submission.clone();
-        submission
-            .spec
-            .labels
-            .insert(LABEL.to_owned(), self.digest.to_owned());
         let last = last.map_or_else(String::new, |last| last.to_string());
         let digest = self.digest.get(..32).unwrap_or(self.digest);
         let key = format!("run-{digest}-{last}");
-        let answer = job::send(self.server, &submission, Some(key)).await?;
+        let answer = job::send(self.server, &self.labelled(), Some(key)).await?;
         let id = answer["id"].as_str().unwrap_or_default().to_owned();
         let what = if self.noun() == "sweep" {
             "beam"
         } else {
             "task"
         };
-        let total = answer["counts"]["total"].as_u64().unwrap_or(0);
+        let sweep = self.submission.spec.sweep();
+        let total = u64::from(sweep.map_or(self.submission.spec.task_count(), |s| s.beam_count()));
         self.out.note(&format!(
             "{} {} ({id}): {}",
             self.noun(),
             self.submission.spec.name,
             human::plural(total, what)
         ));
+        if let Some(repeats) = sweep.and_then(|sweep| sweep.repeats()) {
+            self.out.note(&repeats);
+        }
         Ok(id)
     }
 

@@ -80,6 +80,14 @@ impl Home {
         read_view(&self.dir.join("view.json"))
     }
 
+    /// The same of an earlier one, if this is its id.
+    pub fn view_of(&self, job: &str) -> Option<Value> {
+        match self.has_run(job) {
+            true => read_view(&self.dir.join(EARLIER).join(job)),
+            false => self.view(),
+        }
+    }
+
     /// Keeps that. Without it the job is not in lists.
     pub fn keep_view(&self, view: &Value) {
         let _ = std::fs::write(self.dir.join("view.json"), view.to_string());
@@ -253,7 +261,7 @@ impl Home {
             .map_err(|e| self.fail("mark", &e))
     }
 
-    fn fail(&self, what: &str, e: &std::io::Error) -> Failure {
+    pub(super) fn fail(&self, what: &str, e: &std::io::Error) -> Failure {
         Failure::failed(
             Fault::DataDir,
             format!(

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::Op;
 use prism_client::Ask;
-use prism_types::{Fault, Reason};
+use prism_types::{Fault, Reason, Resources};
 use serde_json::Value;
 
 use super::embedded;
@@ -18,9 +18,22 @@ use crate::server::Server;
 /// How long another's node is given to start or to end.
 const PATIENCE: Duration = Duration::from_secs(20);
 
+/// What a command wants of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visit {
+    /// To read it, which may wait for its end.
+    Look,
+    /// To read it as it stands, also when it was interrupted.
+    Peek,
+    /// To change it while it goes on.
+    Change,
+    /// To change it, and to run what comes of that.
+    Run,
+}
+
 /// Whether a job of this name or id ran here without a server; or runs, as what changes it needs.
-pub fn has_run(job: &str, changes: bool) -> bool {
-    Home::of_job(job).is_some_and(|home| !changes || home.is_locked())
+pub fn has_run(job: &str, visit: Visit) -> bool {
+    Home::of_job(job).is_some_and(|home| visit != Visit::Change || home.is_locked())
 }
 
 /// Whether any job ran here without a server.
@@ -35,7 +48,7 @@ pub fn has_any() -> bool {
 /// When it was interrupted, or cannot be read.
 pub async fn of_last(
     job: &str,
-    changes: bool,
+    visit: Visit,
     out: &Out,
     work: impl AsyncFnOnce(&Server) -> Done,
 ) -> Option<Done> {
@@ -56,9 +69,23 @@ pub async fn of_last(
             });
         }
         match home.try_lock() {
+            Ok(Some(_lock)) if visit == Visit::Run => {
+                return Some(run_on(&home, job, out, work).await);
+            }
+            Ok(Some(_lock))
+                if visit == Visit::Peek
+                    && home.is_unfinished()
+                    && !prism_node::still_runs(&home.data()) =>
+            {
+                note_interrupted(&home, out);
+                // With no room, nothing of it begins.
+                return Some(afterwards(&home, Resources::default(), out, work).await);
+            }
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
-            Ok(Some(_lock)) if changes => return None,
-            Ok(Some(_lock)) => return Some(afterwards(&home, out, work).await),
+            Ok(Some(_lock)) if visit == Visit::Change => return None,
+            Ok(Some(_lock)) => {
+                return Some(afterwards(&home, prism_node::capacity(&home.dir), out, work).await);
+            }
             Ok(None) if began.elapsed() < PATIENCE => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -90,8 +117,12 @@ async fn gone(home: &Home, api: &str) {
 }
 
 /// Starts a node on the data of a run that is over. Only with its lock.
-async fn afterwards(home: &Home, out: &Out, work: impl AsyncFnOnce(&Server) -> Done) -> Done {
-    let machine = prism_node::capacity(&home.dir);
+async fn afterwards(
+    home: &Home,
+    machine: Resources,
+    out: &Out,
+    work: impl AsyncFnOnce(&Server) -> Done,
+) -> Done {
     let node = embedded::start(home.data(), machine, false, out).await?;
     let offer = node.offer(home);
     let done = match node.server(out) {
@@ -101,6 +132,45 @@ async fn afterwards(home: &Home, out: &Out, work: impl AsyncFnOnce(&Server) -> D
     offer.close().await;
     node.stop().await;
     done
+}
+
+/// Goes on with a sweep for a command that changes it. Only with its lock.
+async fn run_on(
+    home: &Home,
+    job: &str,
+    out: &Out,
+    work: impl AsyncFnOnce(&Server) -> Done,
+) -> Done {
+    let is_last = home
+        .job()
+        .is_some_and(|(id, name)| job == id || job == name);
+    let Some((file, spec)) = home.sweep().filter(|_| is_last) else {
+        let text =
+            format!("{job} is not the last run of a sweep file here, and only that can go on");
+        return Err(Failure::invalid(text).next("prismctl sweep ls"));
+    };
+    let share = home
+        .take_share(&spec, prism_node::capacity(&home.dir), out)
+        .await;
+    home.mark_unfinished(&file)?;
+    let done = afterwards(home, share, out, async |server| {
+        let done = work(server).await;
+        keep(home, server).await;
+        done
+    });
+    let done = done.await;
+    match home.view().is_some_and(|view| !view["finished"].is_null()) {
+        true => home.mark_finished()?,
+        false => note_interrupted(home, out),
+    }
+    done
+}
+
+fn note_interrupted(home: &Home, out: &Out) {
+    let file = home.unfinished().unwrap_or_default();
+    out.note(&format!(
+        "without a server nothing of it runs now; go on with it: prismctl run {file}"
+    ));
 }
 
 fn interrupted(home: &Home, job: &str) -> Failure {
@@ -145,7 +215,7 @@ pub async fn all(out: &Out) -> Vec<Value> {
         }
         if home.view().is_none() && !home.is_unfinished() {
             // An earlier version kept none.
-            let kept = of_last(&id, false, out, async |server| {
+            let kept = of_last(&id, Visit::Look, out, async |server| {
                 keep(&home, server).await;
                 Ok(Exit::Ok)
             });

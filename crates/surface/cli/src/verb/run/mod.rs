@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod drive;
+mod earlier;
 mod embedded;
 mod home;
 mod look;
@@ -15,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use prism_spec::{ImageRef, Submission};
+use prism_spec::{ImageRef, JobSpec, Submission};
 use sha2::{Digest, Sha256};
 
 use super::job::{WhatArgs, interruptible};
@@ -27,7 +28,7 @@ use crate::settings::Globals;
 use crate::spec_file;
 use drive::Drive;
 use home::{Home, Lock};
-pub use look::{all, has_any, has_run, of_last};
+pub use look::{Visit, all, has_any, has_run, of_last};
 
 /// Run a job or sweep file and print its result; needs no server.
 #[derive(Args, Debug)]
@@ -44,7 +45,8 @@ when that was a `prismd dev` that has ended, it starts a node of its own in this
 process, which keeps its data in $XDG_STATE_HOME/prism/run and leaves nothing
 running. Interrupted or killed at any moment, the same command goes on where it
 stood, and each task's result is recorded once. What counts is the content of
-the file and of the files it names: when that changes, it is another run.
+the file and of the files it names: when that changes, it is another run; but
+of a sweep that only has more points now, only the new ones run.
 
 Exit codes: 0 all went well, 3 some tasks failed, 1 it failed, 130 interrupted
 (and saved).")]
@@ -84,7 +86,21 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     };
     match place {
         Some(server) => on_server(&server, (&submission, &home), &digest, args, out).await,
-        None => here(&home, &submission, &digest, args, out).await,
+        None => {
+            let is_settled = submission.spec.after.is_empty();
+            earlier::settle_after(&mut submission.spec)?;
+            let digest = if is_settled {
+                digest
+            } else {
+                self::digest(&submission)
+            };
+            let home = Home::of(&digest)?;
+            can_run_here(&submission.spec)?;
+            if !args.new {
+                home.inherit(&submission.spec, out)?;
+            }
+            here(&home, &submission, &digest, args, out).await
+        }
     }
 }
 
@@ -155,6 +171,15 @@ fn tell_of(home: &Home, out: &Out) {
     }
 }
 
+fn can_run_here(spec: &JobSpec) -> Result<(), Failure> {
+    if let ImageRef::Named(image) = &spec.image {
+        let text = format!("the image {image} is not here: without a server there are no images");
+        return Err(Failure::invalid(text)
+            .next("start one with `prismd dev`, and give it the image: prismctl image load FILE"));
+    }
+    Ok(())
+}
+
 async fn here(
     home: &Home,
     submission: &Submission,
@@ -162,11 +187,6 @@ async fn here(
     args: &RunArgs,
     out: &Out,
 ) -> Done {
-    if let ImageRef::Named(image) = &submission.spec.image {
-        let text = format!("the image {image} is not here: without a server there are no images");
-        return Err(Failure::invalid(text)
-            .next("start one with `prismd dev`, and give it the image: prismctl image load FILE"));
-    }
     let removed = home.make_room();
     if removed > 0 {
         let runs = human::plural(removed, "earlier run");
@@ -178,6 +198,9 @@ async fn here(
     let has_disk = submission.spec.resources.disk.0 > 0;
     let machine = prism_node::capacity(&home.dir);
     embedded::can_hold(&machine, &submission.spec.resources)?;
+    if let Some(own) = &submission.spec.aggregate_resources {
+        embedded::can_hold(&machine, own)?;
+    }
     let started = interruptible(async {
         let share = home.take_share(&submission.spec, machine, out).await;
         embedded::start(home.data(), share, has_disk, out).await
@@ -191,7 +214,9 @@ async fn here(
     let server = node.server(out)?;
     let origin = args.what.origin();
     let worked = interruptible(async {
-        home.mark_unfinished(args.what.file.as_deref().unwrap_or(Path::new("a command")))?;
+        let file = args.what.file.as_deref().unwrap_or(Path::new("a command"));
+        home.mark_unfinished(file)?;
+        home.note_sweep(file, &submission.spec);
         let drive = Drive {
             server: &server,
             submission,

@@ -34,13 +34,13 @@ pub async fn show(
         let answer = server.ask(Ask::new(Op::SweepGet).at(id)).await?;
         match out.format {
             Format::Ndjson => each_result(server, id, out).await?,
-            Format::Csv => {
-                job::csv(id, None, false, server, out).await?;
-            }
             _ => sweep::one(&answer, out)?,
         }
         let view: SweepView = typed(&answer)?;
         note_missing(server, id, &submission.spec, origin, out).await;
+        if view.counts.failed > 0 {
+            out.note("the same command runs only what failed, also with other resources or another aggregate; --new starts anew");
+        }
         return Ok(sweep::ended(&view));
     }
     let answer = server.ask(Ask::new(Op::JobGet).at(id)).await?;

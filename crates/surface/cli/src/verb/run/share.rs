@@ -17,7 +17,13 @@ fn wanted(spec: &JobSpec, machine: &Resources) -> Bytes {
     let most = spec.task_count().min(spec.concurrency.unwrap_or(u32::MAX));
     let each = spec.resources;
     let at_once = each.times_in(machine, most.max(1));
-    Bytes(each.memory.0.saturating_mul(u64::from(at_once.max(1))))
+    Bytes(each.memory.0.saturating_mul(u64::from(at_once.max(1)))).max(largest(spec))
+}
+
+/// The memory of its largest task.
+fn largest(spec: &JobSpec) -> Bytes {
+    let aggregate = spec.aggregate_resources.unwrap_or(spec.resources);
+    aggregate.memory.max(spec.resources.memory)
 }
 
 /// Which machine or container this is. Others may have the same home, and have memory of their own.
@@ -40,7 +46,7 @@ impl Home {
             if !std::mem::replace(&mut told, true) {
                 out.note(&format!(
                     "it waits: a task asks for {}, and other runs leave {} of this machine's memory ({})",
-                    human::size(spec.resources.memory.0),
+                    human::size(largest(spec).0),
                     human::size(free.0),
                     others.join(", "),
                 ));
@@ -76,7 +82,7 @@ impl Home {
             }
         }
         let free = Bytes(machine.memory.0.saturating_sub(taken));
-        if free < spec.resources.memory && taken > 0 {
+        if free < largest(spec) && taken > 0 {
             return Err((free, others));
         }
         let share = wanted(spec, machine).min(free);

@@ -1,0 +1,126 @@
+//! `searches`: what each search finds with the same number of epochs. The leader's own decisions choose and stop the beams, one at a time,
+//! so that a seed always gives the same figure.
+
+mod leader;
+mod problems;
+
+use anyhow::Result;
+use leader::Sweep;
+use problems::{Digits, FUNCTIONS, Problem};
+use serde_json::{Value, json};
+
+use crate::Scale;
+
+/// Epochs of one generation.
+const GENERATION: u32 = 3;
+const SEARCHES: [&str; 5] = [
+    "random",
+    "bayes",
+    "hyperband",
+    "async_hyperband",
+    "population",
+];
+
+/// So many whole trainings of so many epochs.
+#[derive(Clone, Copy)]
+struct Budget {
+    trainings: u32,
+    epochs: u32,
+}
+
+pub fn run(scale: Scale) -> Result<Value> {
+    let mut metrics = json!({"quick": scale.quick});
+    for (name, function) in FUNCTIONS {
+        let budget = Budget {
+            trainings: 50,
+            epochs: 27,
+        };
+        metrics[name] = compare(&mut function.problem(), budget, scale.pick(50, 6))?;
+        eprintln!("{name}: {}", metrics[name]);
+    }
+    let budget = scale.pick(
+        Budget {
+            trainings: 24,
+            epochs: 9,
+        },
+        Budget {
+            trainings: 2,
+            epochs: 3,
+        },
+    );
+    metrics["digits"] = compare(&mut Digits::new()?, budget, scale.pick(6, 1))?;
+    Ok(metrics)
+}
+
+/// For each search the mean error of its best, and the part of the budget with which it was as good as random search in the end.
+fn compare(problem: &mut dyn Problem, budget: Budget, seeds: u32) -> Result<Value> {
+    let (mut all, mut by_chance) = (json!({}), None);
+    for search in SEARCHES {
+        let mut mean = vec![0.0; (budget.trainings * budget.epochs) as usize];
+        for seed in 0..seeds {
+            let sweep = Sweep::submit(&file(problem, search, budget, seed))?;
+            let errors = errors(problem, sweep, mean.len())?;
+            mean.iter_mut()
+                .zip(errors)
+                .for_each(|(sum, error)| *sum += error / f64::from(seeds));
+        }
+        let error = mean.last().copied().unwrap_or_default();
+        let goal = *by_chance.get_or_insert(error);
+        let needed = mean.iter().position(|error| *error <= goal);
+        let part =
+            needed.map(|epochs| crate::stats::round((epochs + 1) as f64 / mean.len() as f64));
+        all[search] = json!({"error": (error * 1e4).round() / 1e4, "budget_to_match_random": part});
+    }
+    Ok(all)
+}
+
+/// No model is trained for longer in one search than in another.
+fn file(
+    problem: &dyn Problem,
+    search: &str,
+    Budget { trainings, epochs }: Budget,
+    seed: u32,
+) -> Value {
+    let mut file = json!({
+        "sweep": "bench", "command": ["train"], "space": problem.space(), "objective": {"minimize": "error"},
+        "volumes": ["/saved"], "checkpoints": "saved",
+    });
+    file["search"] = match search {
+        "hyperband" => {
+            json!({"hyperband": {"resource": "epochs", "max": epochs, "passes": trainings}})
+        }
+        "population" => {
+            json!({"population": {"size": trainings, "generations": epochs / GENERATION}})
+        }
+        "async_hyperband" => {
+            file["early_stop"] = json!({"hyperband": {"rounds": epochs.ilog(3), "factor": 3}});
+            json!({"random": trainings * epochs})
+        }
+        other => json!({other: trainings}),
+    };
+    file["search"]["seed"] = json!(seed);
+    match search {
+        "hyperband" => {}
+        "population" => file["space"]["epochs"] = json!(GENERATION),
+        _ => file["space"]["epochs"] = json!(epochs),
+    }
+    file
+}
+
+/// The error of the sweep's best after each of so many epochs.
+fn errors(problem: &mut dyn Problem, mut sweep: Sweep, epochs: usize) -> Result<Vec<f64>> {
+    let mut errors = Vec::new();
+    while errors.len() < epochs
+        && let Some(beam) = sweep.next_beam()?
+    {
+        problem.train(&beam, &mut |error| {
+            errors.push(sweep.best());
+            Ok(sweep.report(&beam, error)? && errors.len() < epochs)
+        })?;
+        sweep.finish(&beam)?;
+        errors.pop();
+        errors.push(sweep.best());
+    }
+    errors.resize(epochs, sweep.best());
+    Ok(errors)
+}

@@ -1,0 +1,110 @@
+//! What a task of a sweep is: a runner with a point, or the aggregate.
+
+use prism_types::JobId;
+
+use crate::expand::{InlineFile, TaskCommand, filled, of_its_share, set};
+use crate::job::{FileSpec, JobSpec};
+use crate::search::Chosen;
+use crate::shell_line;
+use crate::sweep::{Runner, SweepWork};
+use crate::values::{Values, get, object, plain, values};
+
+/// Stands for the whole point as flags: `--lr=0.1 --depth=3`.
+pub(crate) const ARGS: &str = "args";
+
+/// The variable that has a parameter.
+pub(crate) fn variable(name: &str) -> String {
+    format!(
+        "PRISM_PARAM_{}",
+        name.to_ascii_uppercase().replace(['.', '-'], "_")
+    )
+}
+
+impl JobSpec {
+    pub(crate) fn sweep_task<'a>(
+        &'a self,
+        sweep: &'a SweepWork,
+        job: JobId,
+        index: u32,
+        chosen: Option<&Chosen>,
+    ) -> Option<TaskCommand<'a>> {
+        if sweep.is_aggregate(index) {
+            let aggregate = sweep.aggregate.as_ref()?;
+            let mut task = self.base(aggregate.command.clone());
+            for (name, value) in of_its_share(self.resources_of(index).cpu) {
+                if !self.env.contains_key(&name) {
+                    set(&mut task.env, &name, value);
+                }
+            }
+            add_files(&mut task.files, &aggregate.files);
+            return Some(task);
+        }
+        let (number, runner) = sweep.beam(index)?;
+        let runner = sweep.runners.get(usize::try_from(runner).ok()?)?;
+        let point = chosen
+            .map(|c| values(&c.point))
+            .or_else(|| sweep.values(number))?;
+        let mut task = self.beam_task(runner, &point, index);
+        let parent = chosen.and_then(|chosen| chosen.parent);
+        for (name, beam) in [("PRISM_CHECKPOINT", Some(index)), ("PRISM_RESTORE", parent)] {
+            if let Some(path) = beam.and_then(|beam| self.checkpoint(job, beam)) {
+                set(&mut task.env, name, path);
+            }
+        }
+        Some(task)
+    }
+
+    /// Where a beam keeps its checkpoint, as beams see it.
+    pub fn checkpoint(&self, job: JobId, beam: u32) -> Option<String> {
+        Some(format!("{}/{job}-{beam}", self.checkpoints.as_ref()?))
+    }
+
+    fn beam_task<'a>(&'a self, runner: &'a Runner, point: &Values, index: u32) -> TaskCommand<'a> {
+        let mut task = self.base(arguments(runner, point, index));
+        add_files(&mut task.files, &runner.files);
+        let params = object(point);
+        set(&mut task.env, "PRISM_RUNNER", runner.name.clone());
+        for (name, value) in point {
+            set(&mut task.env, &variable(name), plain(value));
+        }
+        set(&mut task.env, "PRISM_PARAMS", params.clone());
+        task.inline_files.push(InlineFile {
+            path: "params.json".to_owned(),
+            content: (params + "\n").into_bytes(),
+            mode: 0o644,
+        });
+        task
+    }
+}
+
+fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
+    let flags = || {
+        point
+            .iter()
+            .map(|(name, value)| format!("--{name}={}", plain(value)))
+    };
+    let value = |name: &str| match (get(point, name), name) {
+        (Some(value), _) => Some(plain(value)),
+        (None, "index") => Some(index.to_string()),
+        (None, "runner") => Some(runner.name.clone()),
+        (None, ARGS) => Some(shell_line::joined(flags())),
+        (None, _) => None,
+    };
+    let each = runner
+        .command
+        .iter()
+        .zip(filled(&runner.command, true, value));
+    each.flat_map(
+        |(written, filled)| match written == "{args}" && get(point, ARGS).is_none() {
+            true => flags().collect(),
+            false => vec![filled],
+        },
+    )
+    .collect()
+}
+
+/// A program's own files take the place of shared ones of the same path.
+fn add_files<'a>(files: &mut Vec<&'a FileSpec>, own: &'a [FileSpec]) {
+    files.retain(|f| own.iter().all(|o| o.path != f.path));
+    files.extend(own);
+}

@@ -1,0 +1,157 @@
+//! `{search.best.lr}`: the best of a sweep in the commands and variables of a job that runs after it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::expand::filled;
+use crate::job::{JobSpec, Work};
+use crate::placeholder::{fill, names};
+use crate::results::BeamRow;
+use crate::values::{get, plain, values};
+
+/// Between the sweep and what is wanted of it.
+pub(crate) const BEST: &str = ".best.";
+/// Before a field of the result.
+const RESULT: &str = "result.";
+
+/// One such placeholder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BestRef {
+    /// The name of the sweep.
+    pub sweep: String,
+    /// What is wanted of its best beam.
+    pub name: String,
+}
+
+impl std::fmt::Display for BestRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{{{}{BEST}{}}}", self.sweep, self.name)
+    }
+}
+
+impl BestRef {
+    fn read(placeholder: &str) -> Option<Self> {
+        let (sweep, name) = placeholder.split_once(BEST)?;
+        Some(Self {
+            sweep: sweep.to_owned(),
+            name: name.to_owned(),
+        })
+    }
+
+    /// Whether the best beam of a sweep can have it, which is known before that has run.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check(&self, of: &JobSpec) -> Result<(), String> {
+        let sweep = of
+            .sweep()
+            .and_then(|sweep| Some((sweep, sweep.objective.as_ref()?)));
+        let (sweep, objective) = sweep.ok_or_else(|| {
+            format!(
+                "{self}: {} is no sweep with an objective, so it has no best",
+                self.sweep
+            )
+        })?;
+        let mut known = sweep.parameters();
+        known.extend([&objective.metric, "index", "runner"].map(str::to_owned));
+        known.extend(of.checkpoints.as_ref().map(|_| "checkpoint".to_owned()));
+        if known.contains(&self.name) || self.name.starts_with(RESULT) {
+            return Ok(());
+        }
+        let hint = match prism_types::nearest(&self.name, known.iter().map(String::as_str)) {
+            Some(near) => format!("did you mean {near}?"),
+            None => format!("expected {} or {RESULT}FIELD", known.join(", ")),
+        };
+        Err(format!(
+            "{self}: {} has no parameter {}; {hint}",
+            self.sweep, self.name
+        ))
+    }
+
+    /// Its value by the best beam, which has this checkpoint.
+    ///
+    /// # Errors
+    /// When there is none, or that lacks it.
+    pub fn value(
+        &self,
+        best: Option<&BeamRow>,
+        checkpoint: Option<String>,
+    ) -> Result<String, String> {
+        let best = best.ok_or_else(|| {
+            format!(
+                "{self} has no value: no beam of {} completed with its metric",
+                self.sweep
+            )
+        })?;
+        let field = |object: &str, name: &str| get(&values(object), name).map(plain);
+        let found = field(&best.point, &self.name).or_else(|| match &*self.name {
+            "index" => Some(best.index.to_string()),
+            "runner" => Some(best.runner.clone()),
+            "checkpoint" => checkpoint,
+            name => field(
+                best.result.as_deref()?,
+                name.strip_prefix(RESULT).unwrap_or(name),
+            ),
+        });
+        found.ok_or_else(|| {
+            format!(
+                "{self} has no value: beam {}, the best, lacks it",
+                best.index
+            )
+        })
+    }
+}
+
+impl JobSpec {
+    /// Those that its commands and variables have.
+    pub fn best_refs(&self) -> BTreeSet<BestRef> {
+        let texts: Box<dyn Iterator<Item = &String>> = match &self.work {
+            Work::Array { command, .. } | Work::Map { command, .. } => Box::new(command.iter()),
+            Work::List { tasks } => Box::new(
+                tasks
+                    .iter()
+                    .flat_map(|t| t.command.iter().chain(t.env.values())),
+            ),
+            Work::Sweep(sweep) => {
+                let last = sweep.aggregate.iter().flat_map(|a| &a.command);
+                Box::new(sweep.runners.iter().flat_map(|r| &r.command).chain(last))
+            }
+        };
+        let texts = texts
+            .chain(self.env.values())
+            .filter(|text| text.contains(BEST));
+        texts
+            .flat_map(|text| names(text))
+            .filter_map(BestRef::read)
+            .collect()
+    }
+
+    /// Puts values in their places.
+    pub fn fill_best(&mut self, values: &BTreeMap<BestRef, String>) {
+        let value = |name: &str| values.get(&BestRef::read(name)?).cloned();
+        let command = |command: &mut Vec<String>| *command = filled(command, false, value);
+        let env = |env: &mut BTreeMap<String, String>| {
+            env.values_mut()
+                .for_each(|text| *text = fill(text, false, value));
+        };
+        env(&mut self.env);
+        match &mut self.work {
+            Work::Array { command: own, .. } | Work::Map { command: own, .. } => command(own),
+            Work::List { tasks } => {
+                for task in tasks {
+                    command(&mut task.command);
+                    env(&mut task.env);
+                }
+            }
+            Work::Sweep(sweep) => {
+                sweep
+                    .runners
+                    .iter_mut()
+                    .for_each(|r| command(&mut r.command));
+                sweep
+                    .aggregate
+                    .iter_mut()
+                    .for_each(|a| command(&mut a.command));
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! `search`: how points are taken from the space.
+
+use super::space::{self, Parameters};
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::limits::{self, LEARNED_MAX};
+use crate::points::Space;
+use crate::search::{Hyperband, Method, Plan, Population};
+use crate::sweep::{Dimension, Search};
+use crate::values::object;
+
+const WHAT: &str = "grid, or {random: N, seed: S}, {list: [...]}, {bayes: N}, {hyperband: {resource, max}} or {population: {size, generations}}";
+const DRAWING: [&str; 4] = ["random", "bayes", "hyperband", "population"];
+
+/// The space and the search; a grid where nothing is said.
+pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Search), SpecError> {
+    let said = top.get("search");
+    let table = said.as_ref().filter(|c| c.as_text() != Some("grid"));
+    let (mut parameters, mut plan) = (Parameters::default(), Plan::default());
+    if let Some(c) = table {
+        if let Some(word) = c.as_text() {
+            return Err(c.error(format!("expected {WHAT}, found {}", quoted(word))));
+        }
+        c.only(WHAT, &[&["grid", "list", "seed"][..], &DRAWING].concat())?;
+        let seed = c
+            .get("seed")
+            .map_or(Ok(0), |seed| seed.whole(0, i64::MAX))?;
+        plan.seed = seed.unsigned_abs();
+        if let Some(list) = c.get("list") {
+            plan.given = given(&list, &mut parameters)?;
+        }
+    }
+    let drawn = table.is_some_and(|c| DRAWING.iter().any(|name| c.get(name).is_some()));
+    if let Some(c) = top.get("space") {
+        parameters.read(&c, drawn)?;
+    }
+    if let Some(c) = table {
+        plan.method = method(c, &parameters.space)?;
+    }
+    let c = said.as_ref().unwrap_or(top);
+    if let Some(own) = plan.method.own_parameter() {
+        parameters.name(own, c)?;
+        if parameters.space.iter().any(|(name, _)| name == own) {
+            return Err(c.error(format!(
+                "the search sets {own} itself: take it out of `space`"
+            )));
+        }
+    }
+    plan.conditions = parameters.conditions;
+    let search = simplest(plan, &parameters.space).map_err(|why| c.error(why))?;
+    Ok((parameters.space, search))
+}
+
+/// A plan only where points do not follow from their numbers.
+fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
+    let endless = |d: &Dimension| d.grid_len() == 0 && plan.method == Method::Grid;
+    if let Some((name, _)) = space.iter().find(|(_, d)| endless(d)) {
+        return Err(format!(
+            "a grid over {name}, which takes any number between two: give it steps: N, or add search: {{random: N, seed: S}}"
+        ));
+    }
+    // Draws of these repeat.
+    let rounds = space
+        .iter()
+        .any(|(_, d)| matches!(d, Dimension::LogRange { .. }));
+    let is_simple = plan.given.is_empty() && plan.conditions.is_empty() && !rounds;
+    let grid = space
+        .iter()
+        .fold(1u64, |n, (_, d)| n.saturating_mul(d.grid_len()));
+    let most = limits::POINTS_MAX;
+    match plan.method {
+        Method::Grid if is_simple && grid > u64::from(most) => Err(format!(
+            "a grid of {grid} points; at most {most}: take fewer values, or search: {{random: N, seed: S}}"
+        )),
+        Method::Grid if is_simple => Ok(Search::Grid),
+        Method::Random(points) if is_simple => Ok(Search::Random {
+            points,
+            seed: plan.seed,
+        }),
+        _ => {
+            plan.list(space)?;
+            takes_list(&plan, space)?;
+            Ok(Search::Planned(Box::new(plan)))
+        }
+    }
+}
+
+/// Whether a search that draws can begin with the points that the file lists.
+fn takes_list(plan: &Plan, space: &Space) -> Result<(), String> {
+    let room = match plan.method {
+        Method::Grid => return Ok(()),
+        _ => plan.open_beams(0).unwrap_or(plan.point_count()),
+    };
+    if plan.given.len() > room as usize {
+        return Err(format!(
+            "the list has {} points, and the search begins only {room}",
+            plan.given.len()
+        ));
+    }
+    let is_known = |name: &str| {
+        space.iter().any(|(n, _)| n == name) || plan.method.own_parameter() == Some(name)
+    };
+    match plan.parameters.iter().find(|name| !is_known(name)) {
+        Some(name) => Err(format!(
+            "the list has {name}, which `space` lacks for the other points"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn given(list: &Cursor<'_>, parameters: &mut Parameters) -> Result<Vec<String>, SpecError> {
+    let mut points = Vec::new();
+    for item in list.items("a list of points", limits::CHOICES_MAX)? {
+        let mut point = Vec::new();
+        for entry in item.entries("a point such as {lr: 0.1, depth: 3}")? {
+            let c = item.enter(entry);
+            parameters.name(&entry.key, &c)?;
+            point.push((entry.key.to_string(), space::value(&c)?));
+        }
+        points.push(object(&point));
+    }
+    match points.is_empty() {
+        true => Err(list.error("expected at least one point")),
+        false => Ok(points),
+    }
+}
+
+fn method(c: &Cursor<'_>, space: &Space) -> Result<Method, SpecError> {
+    match (c.get("grid"), DRAWING.map(|name| c.get(name))) {
+        (Some(on), [None, None, None, None]) if on.is_true() => Ok(Method::Grid),
+        (None, [None, None, None, None]) if c.get("list").is_some() => Ok(Method::Grid),
+        (None, [Some(n), None, None, None]) => n.count(1, limits::POINTS_MAX).map(Method::Random),
+        (None, [None, Some(n), None, None]) => n.count(1, LEARNED_MAX).map(Method::Bayes),
+        (None, [None, None, Some(h), None]) => hyperband(&h).map(Method::Hyperband),
+        (None, [None, None, None, Some(p)]) => population(&p, space).map(Method::Population),
+        _ => Err(c.error(format!("expected {WHAT}"))),
+    }
+}
+
+fn hyperband(c: &Cursor<'_>) -> Result<Hyperband, SpecError> {
+    c.only(
+        "a table of resource, max, min, factor and passes",
+        &["resource", "max", "min", "factor", "passes"],
+    )?;
+    let max = c.need("max")?.count(1, 1_000_000_000)?;
+    Ok(Hyperband {
+        resource: c
+            .need("resource")?
+            .text("a name such as epochs", 128)?
+            .to_owned(),
+        min: c.get("min").map_or(Ok(1), |n| n.count(1, max))?,
+        max,
+        factor: c.get("factor").map_or(Ok(3), |n| n.count(2, 16))?,
+        passes: c.get("passes").map_or(Ok(1), |n| n.count(1, LEARNED_MAX))?,
+    })
+}
+
+fn population(c: &Cursor<'_>, space: &Space) -> Result<Population, SpecError> {
+    c.only(
+        "a table of size, generations and mutate",
+        &["size", "generations", "mutate"],
+    )?;
+    let known = |item: Cursor<'_>| {
+        let name = item.text("a parameter", 128)?;
+        match space.iter().any(|(known, _)| known == name) {
+            true => Ok(name.to_owned()),
+            false => Err(item.error(format!("{} is not in `space`", quoted(name)))),
+        }
+    };
+    let mutate: Vec<String> = match c.get("mutate") {
+        Some(list) => list
+            .items("a list of parameters", limits::PARAMETERS_MAX)?
+            .map(known)
+            .collect::<Result<_, _>>()?,
+        // Whole numbers and choices are often the shape of the model, which a checkpoint fixes.
+        None => {
+            let is_real = |d: &Dimension| {
+                matches!(d, Dimension::Uniform { .. } | Dimension::LogUniform { .. })
+            };
+            space
+                .iter()
+                .filter(|(_, d)| is_real(d))
+                .map(|(name, _)| name.clone())
+                .collect()
+        }
+    };
+    if mutate.is_empty() {
+        return Err(c.error(
+            "name the parameters that may change while a model is trained: mutate: [NAME, ...]",
+        ));
+    }
+    Ok(Population {
+        size: c.need("size")?.count(2, 1_000)?,
+        generations: c.need("generations")?.count(1, LEARNED_MAX)?,
+        mutate,
+    })
+}

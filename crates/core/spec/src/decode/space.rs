@@ -1,0 +1,227 @@
+//! `space`: parameters, their values and their conditions.
+
+use std::collections::BTreeMap;
+
+use super::common::is_identifier;
+use super::spaced;
+use crate::beam::variable;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::limits;
+use crate::search::Condition;
+use crate::sweep::Dimension;
+use crate::values::plain;
+
+/// The parameters of a sweep, as far as they were read.
+#[derive(Default)]
+pub(super) struct Parameters {
+    pub space: Vec<(String, Dimension)>,
+    pub conditions: Vec<Condition>,
+    /// Names by their variables.
+    names: BTreeMap<String, String>,
+}
+
+impl Parameters {
+    /// Reads `space`. Where points are `drawn`, a parameter needs no steps.
+    pub fn read(&mut self, table: &Cursor<'_>, drawn: bool) -> Result<(), SpecError> {
+        let entries = table.entries("a table of parameters")?;
+        if entries.len() > limits::PARAMETERS_MAX {
+            let most = limits::PARAMETERS_MAX;
+            return Err(table.error(format!("{} parameters; at most {most}", entries.len())));
+        }
+        for entry in entries {
+            let c = table.enter(entry);
+            let dimension = dimension(&c, drawn)?;
+            let otherwise = c.get_or_null("else").map(|c| value(&c)).transpose()?;
+            match c.get("when") {
+                Some(when) => self.conditions.push(Condition {
+                    parameter: entry.key.to_string(),
+                    when: self.when(&when)?,
+                    otherwise,
+                }),
+                None if otherwise.is_some() => return Err(c.error("else goes with when only")),
+                None => {}
+            }
+            self.name(&entry.key, &c)?;
+            self.space.push((entry.key.to_string(), dimension));
+        }
+        Ok(())
+    }
+
+    /// Takes the name of a parameter, which may be known.
+    pub fn name(&mut self, name: &str, c: &Cursor<'_>) -> Result<(), SpecError> {
+        if !is_identifier(&name.replace(['.', '-'], "0"), 128) {
+            return Err(c.error(format!(
+                "{} cannot name a parameter: expected 1 to 128 letters, digits, _, . and -, starting with a letter or _",
+                quoted(name)
+            )));
+        }
+        let other = self
+            .names
+            .entry(variable(name))
+            .or_insert_with(|| name.to_owned());
+        if other != name {
+            return Err(c.error(format!(
+                "differs from {other} only by case or punctuation, so both would be the variable {}",
+                variable(name)
+            )));
+        }
+        match self.names.len() > limits::PARAMETERS_MAX {
+            true => Err(c.error(format!("more than {} parameters", limits::PARAMETERS_MAX))),
+            false => Ok(()),
+        }
+    }
+
+    /// `{optimizer: sgd}`, or with a list of values.
+    fn when(&self, table: &Cursor<'_>) -> Result<Vec<(String, Vec<String>)>, SpecError> {
+        let mut when = Vec::new();
+        for entry in table.entries("a table such as {optimizer: sgd}")? {
+            let (c, name) = (table.enter(entry), entry.key.to_string());
+            if self.names.get(&variable(&name)) != Some(&name) {
+                let near = prism_types::nearest(&name, self.names.values().map(String::as_str));
+                let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+                return Err(c.error(format!(
+                    "{} is no parameter above this one{near}",
+                    quoted(&name)
+                )));
+            }
+            let among = if c.is_list() {
+                listed(&c)?
+            } else {
+                vec![value(&c)?]
+            };
+            if let Some((_, other)) = self.space.iter().find(|(known, _)| *known == name) {
+                let has = |one: &String| {
+                    other
+                        .unit_of(one)
+                        .is_some_and(|unit| other.at_unit(unit.clamp(0.0, 1.0)) == *one)
+                };
+                if let Some(never) = among.iter().find(|one| !has(one)) {
+                    return Err(c.error(format!("{name} is never {}", quoted(&plain(never)))));
+                }
+            }
+            when.push((name, among));
+        }
+        Ok(when)
+    }
+}
+
+const FORMS: &str = "a value, a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {log_range: [from, to]}, {uniform: [low, high]} and {log_uniform: [low, high]}";
+
+fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
+    if c.is_list() {
+        return choice(c);
+    }
+    if !c.is_table() {
+        return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
+    }
+    c.only(
+        FORMS,
+        &[
+            "choice",
+            "range",
+            "log_range",
+            "uniform",
+            "log_uniform",
+            "steps",
+            "step",
+            "when",
+            "else",
+        ],
+    )?;
+    if let Some(form) = c.get("log_range") {
+        return spaced::log_range(c, &form, drawn);
+    }
+    if let Some(step) = c.get("step") {
+        return spaced::by_step(c, &step);
+    }
+    let steps = c.get("steps");
+    let steps_count = steps.map(|s| s.count(1, limits::POINTS_MAX)).transpose()?;
+    let forms = ["choice", "range", "uniform", "log_uniform"].map(|form| c.get(form));
+    if let (Some(s), [Some(_), _, _, _] | [_, Some(_), _, _]) = (&steps, &forms) {
+        return Err(s.error("steps goes with uniform and log_uniform only"));
+    }
+    match forms {
+        [Some(form), None, None, None] => choice(&form),
+        [None, Some(form), None, None] => range(&form),
+        [None, None, Some(form), None] => {
+            let (low, high) = bounds(&form, -1e300)?;
+            let steps = steps_count;
+            Ok(Dimension::Uniform { low, high, steps })
+        }
+        [None, None, None, Some(form)] => {
+            let (low, high) = bounds(&form, 1e-300)?;
+            let steps = steps_count;
+            Ok(Dimension::LogUniform { low, high, steps })
+        }
+        _ => Err(c.error(format!("expected {FORMS}"))),
+    }
+}
+
+fn choice(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
+    listed(c).map(Dimension::Choice)
+}
+
+/// One value, as JSON.
+pub(super) fn value(c: &Cursor<'_>) -> Result<String, SpecError> {
+    match c.get("written") {
+        // As this product writes a number that JSON would write in another way.
+        Some(text) => written(&text),
+        None => c.json_value("a text, number or truth value, null, or a list of them"),
+    }
+}
+
+fn listed(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    let items = c.items("a list of values", limits::CHOICES_MAX)?;
+    let values = items
+        .map(|item| value(&item))
+        .collect::<Result<Vec<_>, _>>()?;
+    if values.is_empty() {
+        return Err(c.error("nothing to choose from: expected at least one value"));
+    }
+    Ok(values)
+}
+
+fn written(c: &Cursor<'_>) -> Result<String, SpecError> {
+    let text = c.text("a number", 4_096)?;
+    match serde_json::from_str::<serde_json::Value>(text) {
+        Ok(value) if value.is_number() || value.is_array() => Ok(text.to_owned()),
+        _ => Err(c.error("expected a number, or a list")),
+    }
+}
+
+fn range(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
+    let what = "[from, to] or [from, to, step] in whole numbers";
+    let items: Vec<Cursor<'_>> = c.items(what, 3)?.collect();
+    let (Some(from), Some(to)) = (items.first(), items.get(1)) else {
+        return Err(c.error(format!("expected {what}")));
+    };
+    let edge = 1 << 53;
+    let (low, high) = (from.whole(-edge, edge)?, to.whole(-edge, edge)?);
+    if low > high {
+        return Err(c.error(format!(
+            "from {low} down to {high}: expected the lower one first"
+        )));
+    }
+    let step = items.get(2).map_or(Ok(1), |s| s.whole(1, edge))?;
+    Ok(Dimension::Range {
+        from: low,
+        to: high,
+        step,
+    })
+}
+
+fn bounds(c: &Cursor<'_>, lowest: f64) -> Result<(f64, f64), SpecError> {
+    let items: Vec<Cursor<'_>> = c.items("[low, high]", 2)?.collect();
+    let [low, high] = items.as_slice() else {
+        return Err(c.error("expected [low, high]"));
+    };
+    let (low, high) = (low.number(lowest, 1e300)?, high.number(lowest, 1e300)?);
+    if low < high {
+        Ok((low, high))
+    } else {
+        Err(c.error(format!(
+            "from {low} to {high}: expected the lower one first"
+        )))
+    }
+}

@@ -1,0 +1,86 @@
+//! The next point of a search that learns, from what was chosen before and what came of it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Method, Plan, tpe};
+use crate::points::Space;
+use crate::random::Random;
+use crate::sweep::{Direction, SweepWork};
+use crate::values::object;
+
+/// A point that a search has chosen.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Chosen {
+    /// A JSON object.
+    pub point: Arc<str>,
+    /// The task from whose checkpoint it goes on.
+    pub parent: Option<u32>,
+    /// Its value of the objective, once it has completed with one.
+    pub value: Option<f64>,
+}
+
+/// A search with its history.
+#[derive(Debug)]
+pub struct Chooser<'a> {
+    work: &'a SweepWork,
+    pub(super) plan: &'a Plan,
+    pub(super) space: &'a Space,
+    /// By number of the point.
+    pub(super) history: BTreeMap<u32, Chosen>,
+}
+
+impl<'a> Chooser<'a> {
+    /// That of a sweep with what was chosen for its tasks; `None` if it does not learn.
+    pub fn new(work: &'a SweepWork, history: impl Iterator<Item = (u32, Chosen)>) -> Option<Self> {
+        let plan = work.plan().filter(|plan| plan.method.learns())?;
+        let history = history.filter_map(|(task, chosen)| Some((work.beam(task)?.0, chosen)));
+        Some(Self {
+            work,
+            plan,
+            space: &work.space,
+            history: history.collect(),
+        })
+    }
+
+    /// Chooses for a task; `None` if it is no beam. Later choices know of this one.
+    pub fn choose(&mut self, task: u32) -> Option<Chosen> {
+        let (number, _) = self.work.beam(task)?;
+        // Another stream than that of the random point of this number.
+        let mut random = Random::new(!self.plan.seed, number.into());
+        let (point, parent) = match &self.plan.method {
+            Method::Bayes(_) => (tpe::choose(self, number, &mut random), None),
+            Method::Hyperband(hyperband) => hyperband.choose(self, number),
+            Method::Population(population) => population.choose(self, number, &mut random),
+            Method::Grid | Method::Random(_) => return None,
+        };
+        let chosen = Chosen {
+            point: object(&point).into(),
+            parent: parent.map(|number| self.work.task_of(number)),
+            value: None,
+        };
+        self.history.insert(number, chosen.clone());
+        Some(chosen)
+    }
+
+    /// Those of some points that have a value, the best first.
+    pub(super) fn ranked(&self, numbers: Range<u32>) -> Vec<(u32, &Chosen)> {
+        let direction = self.work.objective.as_ref().map(|o| o.direction);
+        let sign = if direction == Some(Direction::Minimize) {
+            1.0
+        } else {
+            -1.0
+        };
+        let valued = self
+            .history
+            .range(numbers)
+            .filter(|(_, c)| c.value.is_some());
+        let mut ranked: Vec<_> = valued.map(|(number, chosen)| (*number, chosen)).collect();
+        let loss = |chosen: &Chosen| chosen.value.unwrap_or_default() * sign;
+        ranked.sort_by(|a, b| loss(a.1).total_cmp(&loss(b.1)));
+        ranked
+    }
+}

@@ -1,0 +1,201 @@
+//! A sweep with more in it. Every task that it has keeps its number and its point; what is new comes after them.
+
+use super::listing::Listing;
+use super::{Method, Plan};
+use crate::job::{JobSpec, Work};
+use crate::sweep::{Dimension, Search, SweepWork};
+
+/// What becomes of points that a sweep has and the file that extends it has not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// They stay.
+    Others,
+    /// There must be none: the result is that of the file.
+    OnlyItsOwn,
+}
+
+const NO_SWEEP: &str = "it is no sweep";
+
+impl JobSpec {
+    /// How often it was extended.
+    pub fn revision(&self) -> u32 {
+        self.sweep()
+            .and_then(SweepWork::plan)
+            .map_or(0, |plan| plan.revision)
+    }
+
+    /// The sweep with at least so many more points of its own search.
+    ///
+    /// # Errors
+    /// Why it has no more.
+    pub fn with_more(&self, more: u32) -> Result<Self, String> {
+        let old = self.sweep().ok_or(NO_SWEEP)?;
+        let mut plan = plan_of(old);
+        let all = old.point_count().saturating_add(more);
+        match &mut plan.method {
+            Method::Grid => {
+                return Err(
+                    "a grid or list has no more points: extend it with a file that has more values"
+                        .to_owned(),
+                );
+            }
+            Method::Random(points) | Method::Bayes(points) => *points = all,
+            Method::Hyperband(h) => h.passes = all.div_ceil(h.pass()),
+            Method::Population(p) => p.generations = all.div_ceil(p.size.max(1)),
+        }
+        if plan.method.learns() {
+            plan.list(&old.space)?;
+        } else {
+            let mut listing = listed(old)?;
+            plan.draw(&old.space, all, &mut listing)?;
+            plan.points = listing.points;
+        }
+        self.revised(self, plan)
+    }
+
+    /// The sweep with the points of a file that it lacks, and with the file's aggregate, resources and limits.
+    ///
+    /// # Errors
+    /// Why the results that it has are none of that file.
+    pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, String> {
+        let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
+        let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
+        let same = [
+            ("script or command", old.runners == new.runners),
+            ("files", self.files == file.files),
+            ("env", self.env == file.env),
+            ("task", self.task == file.task),
+            ("image", self.image == file.image),
+            ("isolation", self.isolation == file.isolation),
+            ("volumes", self.volumes == file.volumes),
+            ("checkpoints", self.checkpoints == file.checkpoints),
+            ("after", self.after == file.after),
+            ("objective", old.objective == new.objective),
+            (
+                "early_stop",
+                old.early_stop == new.early_stop && time(self) == time(file),
+            ),
+            (
+                "aggregate",
+                old.aggregate.is_none() || new.aggregate.is_some(),
+            ),
+        ];
+        if let Some((what, _)) = same.iter().find(|(_, same)| !same) {
+            return Err(format!("the file differs from the sweep in its {what}"));
+        }
+        let mut plan = plan_of(new);
+        if old.learns() || new.learns() {
+            goes_on(old, new, keep)?;
+        } else {
+            let (mut listing, theirs) = (listed(old)?, listed(new)?);
+            if keep == Keep::OnlyItsOwn
+                && let Some(point) = listing.points.iter().find(|point| !theirs.has(point))
+            {
+                return Err(format!("the file lacks the point {point}"));
+            }
+            for point in theirs.points {
+                listing.add(point)?;
+            }
+            if keep == Keep::OnlyItsOwn && listing.points.len() != new.point_count() as usize {
+                return Err("the file repeats points another number of times".to_owned());
+            }
+            plan.points = listing.points;
+        }
+        self.revised(file, plan)
+    }
+
+    /// What `file` says, with this plan, and where this one is found and waits.
+    fn revised(&self, file: &Self, mut plan: Plan) -> Result<Self, String> {
+        let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
+        plan.revision = self.revision() + 1;
+        plan.aggregate_at = old.aggregate_index();
+        let mut parameters = old.parameters();
+        plan.parameters.retain(|name| !parameters.contains(name));
+        parameters.append(&mut plan.parameters);
+        plan.parameters = parameters;
+        let mut labels = self.labels.clone();
+        labels.extend(file.labels.clone());
+        let search = Search::Planned(Box::new(plan));
+        Ok(Self {
+            work: Work::Sweep(SweepWork {
+                search,
+                ..new.clone()
+            }),
+            name: self.name.clone(),
+            namespace: self.namespace.clone(),
+            group: self.group.clone(),
+            labels,
+            ..file.clone()
+        })
+    }
+}
+
+fn plan_of(work: &SweepWork) -> Plan {
+    let (method, seed) = match &work.search {
+        Search::Planned(plan) => return (**plan).clone(),
+        Search::Grid => (Method::Grid, 0),
+        Search::Random { points, seed } => (Method::Random(*points), *seed),
+    };
+    Plan {
+        method,
+        seed,
+        parameters: work.parameters(),
+        ..Plan::default()
+    }
+}
+
+fn listed(work: &SweepWork) -> Result<Listing, String> {
+    let mut listing = Listing::default();
+    for point in (0..work.point_count()).filter_map(|index| work.point_text(index)) {
+        listing.push(point)?;
+    }
+    Ok(listing)
+}
+
+/// Whether a search that learns is the same one, only longer.
+fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+    let (was, is) = (plan_of(old), plan_of(new));
+    let same = match (&was.method, &is.method) {
+        (Method::Bayes(_), Method::Bayes(_)) => true,
+        (Method::Hyperband(a), Method::Hyperband(b)) => {
+            (&a.resource, a.min, a.max, a.factor) == (&b.resource, b.min, b.max, b.factor)
+        }
+        (Method::Population(a), Method::Population(b)) => a.size == b.size,
+        _ => false,
+    };
+    if !same || was.given != is.given {
+        return Err("the file has another search".to_owned());
+    }
+    if is.point_count() < was.point_count() {
+        return Err(format!(
+            "the file has fewer points than the {} of the sweep",
+            was.point_count()
+        ));
+    }
+    let has = |(name, d): &(String, Dimension)| {
+        new.space
+            .iter()
+            .any(|(n, wide)| n == name && covers(wide, d))
+    };
+    // A wider space needs points to be searched with.
+    let is_wider = old.space.len() == new.space.len()
+        && old.space.iter().all(has)
+        && is.point_count() > was.point_count();
+    let is_own = (old.space == new.space || is_wider)
+        && (was.seed, &was.conditions) == (is.seed, &is.conditions);
+    match is_own || keep == Keep::Others {
+        true => Ok(()),
+        false => Err("the file has another space or seed".to_owned()),
+    }
+}
+
+fn covers(wide: &Dimension, narrow: &Dimension) -> bool {
+    let has = |value: &String| {
+        wide.unit_of(value)
+            .is_some_and(|unit| (0.0..=1.0).contains(&unit))
+    };
+    match narrow {
+        Dimension::Choice(values) => values.iter().all(has),
+        _ => has(&narrow.at_unit(0.0)) && has(&narrow.at_unit(1.0)),
+    }
+}

@@ -1,0 +1,133 @@
+//! All points of a search that does not learn, each once.
+
+use std::collections::BTreeSet;
+
+use super::{Method, Plan};
+use crate::limits::{LEARNED_MAX, PLANNED_BYTES_MAX, PLANNED_MAX};
+use crate::points::{Space, random_point};
+use crate::values::{Values, identity, object, values};
+
+/// Draws in a row without a new point, after which a space counts as used up.
+const PATIENCE: u32 = 20_000;
+
+/// Points in their order, within the limits.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub points: Vec<String>,
+    known: BTreeSet<String>,
+    bytes: usize,
+}
+
+impl Listing {
+    /// Adds a point, also one that is there.
+    pub fn push(&mut self, point: String) -> Result<(), String> {
+        self.bytes += point.len();
+        if self.points.len() >= PLANNED_MAX || self.bytes > PLANNED_BYTES_MAX {
+            return Err(format!(
+                "too many points: with a list, conditions, log_range or an extension a sweep has at most {PLANNED_MAX}, of {} MiB together",
+                PLANNED_BYTES_MAX >> 20
+            ));
+        }
+        self.known.insert(identity(&point));
+        self.points.push(point);
+        Ok(())
+    }
+
+    pub fn has(&self, point: &str) -> bool {
+        self.known.contains(&identity(point))
+    }
+
+    /// Adds a point unless it is there; whether it was new.
+    pub fn add(&mut self, point: String) -> Result<bool, String> {
+        match self.has(&point) {
+            true => Ok(false),
+            false => self.push(point).map(|()| true),
+        }
+    }
+}
+
+impl Plan {
+    /// Works out its parameters and points.
+    pub(crate) fn list(&mut self, space: &Space) -> Result<(), String> {
+        let given = self.given.iter().flat_map(|point| values(point));
+        let names = given.map(|(name, _)| name);
+        let names = names.chain(space.iter().map(|(name, _)| name.clone()));
+        let names = names.chain(self.method.own_parameter().map(str::to_owned));
+        let mut seen = BTreeSet::new();
+        self.parameters = names.filter(|name| seen.insert(name.clone())).collect();
+        if self.method.learns() && self.point_count() > LEARNED_MAX {
+            let beams = self.point_count();
+            return Err(format!(
+                "{beams} beams; a search that learns has at most {LEARNED_MAX}"
+            ));
+        }
+        let mut listing = Listing::default();
+        match self.method {
+            Method::Grid if self.given.is_empty() => self.grid(space, &Vec::new(), &mut listing)?,
+            Method::Grid => {
+                for point in &self.given {
+                    self.grid(space, &values(point), &mut listing)?;
+                }
+            }
+            Method::Random(points) | Method::Bayes(points) => {
+                self.draw(space, points, &mut listing)?
+            }
+            Method::Hyperband(_) | Method::Population(_) => {}
+        }
+        // Those of a Bayesian search were drawn only to know that there are so many.
+        if !self.method.learns() {
+            self.points = listing.points;
+        }
+        Ok(())
+    }
+
+    /// Every way to complete a point, the last parameter changing fastest.
+    fn grid(&self, space: &Space, given: &Values, listing: &mut Listing) -> Result<(), String> {
+        let mut places = vec![0; space.len()];
+        loop {
+            let mut next = None;
+            let point = self.complete(space, given.clone(), |n, dimension| {
+                if places[n] + 1 < dimension.grid_len() {
+                    next = Some(n);
+                }
+                dimension.at(places[n])
+            });
+            listing.push(object(&point))?;
+            let Some(next) = next else { return Ok(()) };
+            places[next] += 1;
+            places[next + 1..].fill(0);
+        }
+    }
+
+    /// Adds random points until there are so many.
+    pub(super) fn draw(
+        &self,
+        space: &Space,
+        points: u32,
+        listing: &mut Listing,
+    ) -> Result<(), String> {
+        let (mut index, mut misses) = (0, 0);
+        // Those that are there are drawn again first.
+        let patience = listing.points.len() + PATIENCE as usize;
+        while listing.points.len() < points as usize {
+            let is_new = listing.add(object(&self.drawn(space, index)))?;
+            (index, misses) = (index + 1, if is_new { 0 } else { misses + 1 });
+            if misses > patience {
+                let found = listing.points.len();
+                return Err(format!(
+                    "the search asks for {points} points and the space has only {found}: ask for fewer, or give it more values"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The n-th random point; the first are those that the file lists.
+    pub(super) fn drawn(&self, space: &Space, index: u32) -> Values {
+        let given = self.given.get(index as usize).map(|point| values(point));
+        let mut all = random_point(space, self.seed, index.into());
+        self.complete(space, given.unwrap_or_default(), |n, _| {
+            std::mem::take(&mut all[n].1)
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Population based training (M. Jaderberg et al., "Population Based Training of Neural Networks", 2017).
+//!
+//! Each generation of each member is a beam. It goes on from its own checkpoint; the worst quarter, and those without a value, go on from
+//! that of one of the best quarter, with its parameters changed a little.
+
+use serde::{Deserialize, Serialize};
+
+use super::Chooser;
+use crate::random::Random;
+use crate::sweep::Dimension;
+use crate::values::{Values, get, values};
+
+/// The parameter that counts them, from 1.
+pub(super) const GENERATION: &str = "generation";
+/// How often a parameter is drawn anew rather than moved.
+const ANEW: f64 = 0.25;
+/// How far it is moved at most, of its whole range.
+const MOVE: f64 = 0.15;
+
+/// Its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Population {
+    /// Members.
+    pub size: u32,
+    /// Beams of each member, one after the other.
+    pub generations: u32,
+    /// The parameters that can change under a checkpoint.
+    pub mutate: Vec<String>,
+}
+
+impl Population {
+    /// The point of a beam, and the beam that it goes on from.
+    pub(super) fn choose(
+        &self,
+        c: &Chooser<'_>,
+        number: u32,
+        random: &mut Random,
+    ) -> (Values, Option<u32>) {
+        let size = self.size.max(1);
+        let generation = number / size;
+        // Where a whole generation failed, the one before it has the checkpoints.
+        let mut before = (0..generation)
+            .rev()
+            .map(|g| c.ranked(g * size..(g + 1) * size));
+        let (mut point, parent) = match before.find(|ranked| !ranked.is_empty()) {
+            None => (c.plan.drawn(c.space, number), None),
+            Some(ranked) => {
+                let quarter = (size as usize).div_ceil(4);
+                let last_kept = (size as usize - quarter).clamp(1, ranked.len()) - 1;
+                let own = ranked.iter().position(|(n, _)| n % size == number % size);
+                let stays =
+                    |at: &usize| *at <= last_kept || ranked[*at].1.value == ranked[0].1.value;
+                match own.filter(stays) {
+                    Some(at) => (values(&ranked[at].1.point), Some(ranked[at].0)),
+                    None => {
+                        let (parent, better) =
+                            ranked[random.below(quarter.min(ranked.len()) as u64) as usize];
+                        (
+                            self.mutated(c, &values(&better.point), random),
+                            Some(parent),
+                        )
+                    }
+                }
+            }
+        };
+        point.retain(|(name, _)| name != GENERATION);
+        point.push((GENERATION.to_owned(), (generation + 1).to_string()));
+        (point, parent)
+    }
+
+    fn mutated(&self, c: &Chooser<'_>, parent: &Values, random: &mut Random) -> Values {
+        c.plan.complete(c.space, Vec::new(), |n, dimension| {
+            let name = &c.space[n].0;
+            match get(parent, name) {
+                Some(value) if !self.mutate.contains(name) => value.to_owned(),
+                value => moved(dimension, value, random).unwrap_or_else(|| dimension.draw(random)),
+            }
+        })
+    }
+}
+
+fn moved(dimension: &Dimension, value: Option<&str>, random: &mut Random) -> Option<String> {
+    let unit = dimension.unit_of(value?)?;
+    let far = match dimension.grid_len() {
+        0 => MOVE,
+        values => MOVE.max(1.0 / values as f64),
+    };
+    let to = (unit + far * (2.0 * random.unit() - 1.0)).clamp(0.0, 1.0);
+    (dimension.is_ordered() && random.unit() >= ANEW).then(|| dimension.at_unit(to))
+}

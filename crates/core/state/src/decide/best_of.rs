@@ -1,0 +1,117 @@
+//! Puts the best of sweeps into a job that runs after them: once, when it waits no more, so that all its tasks have the same.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_spec::{ANYHOW, BeamRow, BestRef, JobSpec};
+use prism_types::{JobId, Reason, Rejection};
+
+use super::draft::Draft;
+use super::settle;
+use crate::{Change, Job, State};
+
+/// The sweep that a placeholder of a job means: as in its `after` by id, else the newest of the name when the job came.
+fn meant<'a>(state: &'a State, spec: &JobSpec, job: JobId, of: &BestRef) -> Option<&'a Job> {
+    let name = of.sweep.parse().ok()?;
+    let named = || state.jobs_named(&spec.namespace, &name).rev();
+    let came = state.jobs.get(&job).map(|job| job.record.created);
+    let by_id = named().find(|sweep| runs_after(spec, &sweep.id().to_string()));
+    by_id.or_else(|| {
+        named()
+            .find(|sweep| sweep.id() != job && came.is_none_or(|came| sweep.record.created <= came))
+    })
+}
+
+fn runs_after(spec: &JobSpec, text: &str) -> bool {
+    spec.after
+        .iter()
+        .any(|after| after.strip_prefix(ANYHOW).unwrap_or(after) == text)
+}
+
+/// Refuses what can never have a value. Braces that name no job belong to the program, unless the job runs after a sweep.
+pub(super) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rejection> {
+    let invalid = |why: String| Rejection::new(Reason::Invalid, why);
+    for of in spec.best_refs() {
+        let Some(sweep) = meant(state, spec, job, &of) else {
+            let after = spec
+                .after
+                .iter()
+                .map(|after| after.trim_start_matches(ANYHOW));
+            let mut before = after.filter_map(|after| state.job_in(&spec.namespace, after));
+            match before.find(|before| before.sweep.is_some()) {
+                Some(other) => {
+                    return Err(invalid(format!(
+                        "{of}: there is no sweep {}; did you mean {}?",
+                        of.sweep, other.spec.name
+                    )));
+                }
+                None => continue,
+            }
+        };
+        let in_group = sweep
+            .spec
+            .group
+            .as_ref()
+            .is_some_and(|g| runs_after(spec, g.as_str()));
+        if !(runs_after(spec, &of.sweep) || runs_after(spec, &sweep.id().to_string()) || in_group) {
+            return Err(invalid(format!("{of} needs `after: [{}]`", of.sweep)));
+        }
+        of.check(&sweep.spec).map_err(invalid)?;
+    }
+    Ok(())
+}
+
+/// The spec with the values in it, if it wants any.
+pub(super) fn filled(
+    d: &mut Draft<'_>,
+    spec: &JobSpec,
+    job: JobId,
+) -> Result<Option<Arc<JobSpec>>, String> {
+    if spec.after.is_empty() {
+        return Ok(None);
+    }
+    let mut values = BTreeMap::new();
+    for of in spec.best_refs() {
+        let Some(sweep) = meant(d.state, spec, job, &of) else {
+            continue;
+        };
+        // Its best beam may have ended in this very decision.
+        let best = d
+            .job(sweep.id())
+            .and_then(|sweep| sweep.sweep()?.best.clone());
+        let row = best.and_then(|best| {
+            let row = sweep
+                .spec
+                .sweep()?
+                .row(best.index, sweep.chosen(best.index))?;
+            Some(BeamRow {
+                result: Some(best.result),
+                ..row
+            })
+        });
+        let checkpoint = row
+            .as_ref()
+            .and_then(|row| sweep.spec.checkpoint(sweep.id(), row.index));
+        let value = of.value(row.as_ref(), checkpoint)?;
+        values.insert(of, value);
+    }
+    Ok((!values.is_empty()).then(|| {
+        let mut spec = spec.clone();
+        spec.fill_best(&values);
+        Arc::new(spec)
+    }))
+}
+
+/// Does so for a job that this decision lets go.
+pub(super) fn when_released(d: &mut Draft<'_>, id: JobId) {
+    let Some(job) = d.job(id) else { return };
+    let (known, is) = (job.job, job.record());
+    let was_held = !known.record.waiting_for.is_empty() || known.record.state.is_final();
+    if !was_held || !is.waiting_for.is_empty() || is.cancel.is_some() || is.state.is_final() {
+        return;
+    }
+    match filled(d, &known.spec, id) {
+        Ok(spec) => d.changes.extend(spec.map(|spec| Change::Spec(id, spec))),
+        Err(why) => settle::cancel(d, id, Reason::DependencyFailed, why),
+    }
+}

@@ -1,0 +1,84 @@
+//! A sweep gets more points, another aggregate or other resources. What it has computed stays.
+
+use std::sync::Arc;
+
+use prism_spec::JobSpec;
+use prism_types::{Reason, Rejection, TaskState};
+
+use super::draft::Draft;
+use super::job_draft::JobDraft;
+use super::{job, submit};
+use crate::job::{aggregate_of, locate};
+use crate::{Change, Job, Reply, Subject, Submission};
+
+pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<Reply, Rejection> {
+    let id = to.id;
+    let known = d.known_job(id)?;
+    check(known, &to.spec, retry)?;
+    submit::check_spec(d.state, to)?;
+    if known.record.cancel.is_some() && !to.spec.best_refs().is_empty() {
+        let why = format!("{id} has not run yet; retry it first");
+        return Err(Rejection::new(Reason::WrongState, why));
+    }
+    let waiting_for = job::still_waiting(d, known)?;
+    submit::keep_blobs(d, to);
+    // The rest is decided on the job as the new spec leaves it.
+    let mut grown = known.clone();
+    grown.revise(Arc::clone(&to.spec));
+    d.changes.push(Change::Spec(id, Arc::clone(&to.spec)));
+    let (number, _) = locate(known.record.tasks);
+    if let Some(block) = grown.blocks.get(&number).cloned() {
+        d.changes.push(Change::Block {
+            job: id,
+            number,
+            block,
+        });
+    }
+    let mut draft = JobDraft::new(&grown);
+    let again = match retry {
+        true => draft.tasks_in(&[TaskState::Failed, TaskState::Cancelled]),
+        false => Vec::new(),
+    };
+    job::reopen(&mut draft, &again, d.now);
+    if known.record.state.is_final() {
+        draft.record_mut().waiting_for = waiting_for;
+    }
+    // Stored also where nothing of it changes but the number of tasks.
+    d.changes.push(Change::Job(draft.record().clone()));
+    draft.into_changes(id, &mut d.changes);
+    let added = grown.record.tasks - known.record.tasks;
+    let message = format!("{added} tasks are new, and {} run again", again.len());
+    d.event("sweep.extended", Subject::Job(id), None, message);
+    Ok(Reply::Ok)
+}
+
+fn check(known: &Job, new: &JobSpec, retry: bool) -> Result<(), Rejection> {
+    let (id, old) = (known.id(), &*known.spec);
+    if new.revision() != old.revision() + 1 || new.task_count() < known.record.tasks {
+        let why = format!("{id} was extended by somebody else meanwhile; nothing was changed");
+        return Err(Rejection::new(Reason::WrongState, why));
+    }
+    job::can_retry(known, aggregate_of(old))?;
+    let fewer_at_once = new.concurrency.is_some_and(|most| most < known.lanes_total);
+    if known.counts.placed() > 0 && new.resources != old.resources || fewer_at_once {
+        let why = format!(
+            "beams of {id} run with other resources; extend it when it is over or cancelled"
+        );
+        return Err(Rejection::new(Reason::WrongState, why));
+    }
+    let aggregate = |spec: &JobSpec| {
+        (
+            spec.sweep().map(|s| s.aggregate.clone()),
+            spec.aggregate_resources,
+        )
+    };
+    let lacks = known.counts.of(TaskState::Completed) < known.record.tasks;
+    if new.task_count() == known.record.tasks
+        && aggregate(old) == aggregate(new)
+        && !(retry && lacks)
+    {
+        let why = format!("{} has all these points already", old.name);
+        return Err(Rejection::new(Reason::Conflict, why));
+    }
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! What the end of a beam means for its sweep: the best, what a search learns, and a word when the metric does not come.
+
+use std::sync::Arc;
+
+use prism_spec::Objective;
+use prism_types::{JobId, TaskState};
+use serde_json::Value;
+
+use super::draft::Draft;
+use super::job_draft::JobDraft;
+use crate::sweep::compare;
+use crate::{Best, ResultRecord, Subject};
+
+/// How a sweep tells that its metric has not come yet.
+const NO_BEST: &str = "no best yet: ";
+/// Fields of a result that are named where the metric is not among them.
+const NAMED_MAX: usize = 8;
+
+/// A task is over.
+pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
+    let Some(job) = d.job(id) else { return };
+    let index = record.index;
+    let Some(sweep) = job.job.spec.sweep().filter(|s| !s.is_aggregate(index)) else {
+        return;
+    };
+    if record.state != TaskState::Completed {
+        return job.leave_rungs(index);
+    }
+    let Some(objective) = &sweep.objective else {
+        return;
+    };
+    let object = record
+        .result
+        .as_deref()
+        .and_then(|text| serde_json::from_str(text).ok());
+    let object = object.unwrap_or(Value::Null);
+    if let (Some(value), Some(result)) = (
+        prism_spec::number(&object, &objective.metric),
+        &record.result,
+    ) {
+        if sweep.learns()
+            && let Some(chosen) = &mut job.beam_mut(index).chosen
+        {
+            chosen.value = Some(value);
+        }
+        let result = Arc::clone(result);
+        return note_best(
+            job,
+            objective,
+            Best {
+                index,
+                value,
+                result,
+            },
+        );
+    }
+    // One that was stopped before it came to print the objective has done nothing wrong.
+    let has_diverged = object.get(&objective.metric).is_some();
+    if has_diverged {
+        job.leave_rungs(index);
+    }
+    let was_stopped = job.beam(index).is_some_and(|beam| beam.stopped);
+    let is_for_later = was_stopped && sweep.watched().is_some_and(|(m, _)| m != objective.metric);
+    let has_best = job.sweep().is_some_and(|s| s.best.is_some());
+    let said = &job.record().message;
+    if !has_best && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
+        let printed = printed(&object, &objective.metric);
+        let message = format!("{NO_BEST}beam {index} is over, but {printed}");
+        job.record_mut().message.clone_from(&message);
+        d.event("sweep.no_metric", Subject::Job(id), None, message);
+    }
+}
+
+fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
+    // Of equal ones the lowest number is best, whichever ended first.
+    let better = job
+        .sweep()
+        .and_then(|s| s.best.as_ref())
+        .is_none_or(|best| {
+            let by_value = compare(objective.direction, new.value, best.value);
+            by_value.then(new.index.cmp(&best.index)).is_lt()
+        });
+    if better {
+        if job.record().cancel.is_none() && job.record().message.starts_with(NO_BEST) {
+            job.record_mut().message.clear();
+        }
+        job.sweep_mut().best = Some(new);
+    }
+}
+
+/// What a beam printed in the place of its metric.
+fn printed(result: &Value, metric: &str) -> String {
+    let Value::Object(fields) = result else {
+        return format!("it printed no JSON line with {metric}");
+    };
+    if let Some(value) = fields.get(metric) {
+        let value: String = value.to_string().chars().take(60).collect();
+        return format!("its {metric} is {value}, which is no number");
+    }
+    let names = || fields.keys().map(String::as_str);
+    let near = prism_spec::nearest_metric(metric, result);
+    let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+    let named: Vec<&str> = names().take(NAMED_MAX).collect();
+    format!("it printed {}, and no {metric}{near}", named.join(", "))
+}
+
+/// Says how the time of a sweep's beams can be what they have, and not a limit that fails them.
+pub(super) fn note_time(job: &mut JobDraft<'_>) {
+    let spec = &job.job.spec;
+    let time = spec
+        .timeout
+        .filter(|_| spec.sweep().is_some_and(|s| s.objective.is_some()));
+    if let Some(time) = time
+        && job.record().message.is_empty()
+        && job.sweep().is_none_or(|s| s.best.is_none())
+    {
+        job.record_mut().message = format!(
+            "{NO_BEST}beams ran out of time; with `early_stop: {{after: {time}}}` in the place of `timeout` what each has reached counts"
+        );
+    }
+}

@@ -1,0 +1,203 @@
+//! Searches that learn, extensions, budgets, and the best in the next job.
+
+use std::collections::BTreeSet;
+
+use prism_spec::{JobSpec, Keep};
+use serde_json::{Value, json};
+
+use super::*;
+
+fn search(more: &str) -> JobSpec {
+    file(&format!(
+        "sweep: search\ncommand: [x]\nobjective: {{minimize: loss}}\n{more}"
+    ))
+}
+
+fn point(w: &World, job: JobId, index: u32) -> Value {
+    let job = w.job(job);
+    let row = job.spec().sweep().unwrap().row(index, job.chosen(index));
+    row.map_or(Value::Null, |row| serde_json::from_str(&row.point).unwrap())
+}
+
+/// Runs a sweep whose loss is its `x` to the end; answers the tasks that were ready together.
+fn run(w: &mut World, job: JobId) -> Vec<Vec<u32>> {
+    let mut stages = Vec::new();
+    while w.job(job).ready_len() > 0 {
+        let ready: Vec<u32> = w.job(job).ready().flatten().collect();
+        for index in &ready {
+            assert_eq!(w.place(job, 0, [*index]), 1);
+            let result = json!({"loss": point(w, job, *index)["x"]});
+            w.finish_with(job, 0, *index, &result.to_string());
+        }
+        w.check();
+        stages.push(ready);
+    }
+    assert_eq!(w.job_state(job), JobState::Completed);
+    stages
+}
+
+fn extend(w: &mut World, job: JobId, next: impl Fn(&JobSpec) -> Result<JobSpec, String>) {
+    let spec = next(w.job(job).spec()).unwrap().into();
+    let to = Submission {
+        id: job,
+        spec,
+        blobs: Vec::new(),
+        seed: 0,
+    };
+    w.ok(Command::ExtendSweep { to, retry: false });
+    w.check();
+}
+
+#[test]
+fn a_bayesian_search_takes_no_point_twice_and_keeps_each_for_the_next_attempt() {
+    let mut w = World::new(1, 1);
+    let job = w.submit(1, search("space: {x: {range: [1, 10]}, y: [a, b]}\nsearch: {bayes: 20, list: [{y: b, x: 7}]}\nretries: 1"));
+    w.place(job, 0, [0, 1]);
+    let second = point(&w, job, 1);
+    for index in [0, 1] {
+        w.finish(job, 0, index, ended_by(StopCause::OutOfMemory));
+    }
+    w.pass(60_000);
+    run(&mut w, job);
+    assert_eq!(
+        [point(&w, job, 0), point(&w, job, 1)],
+        [json!({"x": 7, "y": "b"}), second]
+    );
+    let all = (0..20).map(|index| point(&w, job, index));
+    assert_eq!(
+        all.map(|p| format!("{}{}", p["x"], p["y"]))
+            .collect::<BTreeSet<_>>()
+            .len(),
+        20
+    );
+    assert!(
+        w.job(job)
+            .spec()
+            .with_more(1)
+            .unwrap_err()
+            .contains("has only 20")
+    );
+}
+
+#[test]
+fn hyperband_gives_the_best_of_a_rung_more() {
+    let mut w = World::new(1, 1);
+    let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 9}}\naggregate: sum"));
+    let sizes = |stages: Vec<Vec<u32>>| stages.iter().map(Vec::len).collect::<Vec<_>>();
+    assert_eq!(sizes(run(&mut w, job)), [9 + 5 + 3, 3 + 1, 1, 1]);
+    extend(&mut w, job, |spec| spec.with_more(1));
+    assert_eq!(sizes(run(&mut w, job)), [17, 4, 1, 1]);
+    // The aggregate is task 22.
+    for pass in [0, 23] {
+        let least = (pass..pass + 9)
+            .filter_map(|i| point(&w, job, i)["x"].as_f64())
+            .reduce(f64::min);
+        assert_eq!(point(&w, job, pass + 21), json!({"x": least, "epochs": 9}));
+        assert_eq!(
+            w.job(job).chosen(pass + 21).unwrap().parent,
+            Some(pass + 17)
+        );
+    }
+}
+
+#[test]
+fn later_brackets_are_stopped_later() {
+    let mut w = World::new(1, 1);
+    let spec = search("space: {x: {range: [1, 24]}}\nearly_stop: {hyperband: {rounds: 2}}");
+    let rule = spec.sweep().unwrap().early_stop.clone().unwrap();
+    let job = w.submit(1, spec);
+    w.place(job, 0, 0..24);
+    let mut begun = BTreeSet::new();
+    for beam in 0..24 {
+        let stop = (1..4).find(|step| {
+            report(&mut w, job, beam, *step, beam.into());
+            stopped(&w) == [beam]
+        });
+        let bracket = rule.bracket(beam);
+        assert_eq!(stop, (!begun.insert(bracket)).then_some(bracket + 1));
+    }
+    assert_eq!(begun.len(), 2);
+    w.check();
+}
+
+#[test]
+fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
+    let mut w = World::new(1, 1);
+    let grid = |from: u32| {
+        search(&format!(
+            "space: {{x: {{range: [{from}, 600]}}}}\naggregate: sum"
+        ))
+    };
+    let job = w.submit(1, grid(599));
+    run(&mut w, job);
+    extend(&mut w, job, |spec| {
+        spec.extended(&grid(1), Keep::OnlyItsOwn)
+    });
+    assert_eq!(run(&mut w, job), [(3..601).collect(), vec![2]]);
+    assert_eq!(w.job(job).best().unwrap().point, r#"{"x":1}"#);
+    assert_eq!(point(&w, job, 0)["x"], 599);
+    let fewer = w.job(job).spec().extended(&grid(2), Keep::OnlyItsOwn);
+    assert!(fewer.unwrap_err().contains(r#"lacks the point {"x":1}"#));
+}
+
+#[test]
+fn a_budget_runs_from_the_first_beam_and_anew_after_an_extension() {
+    let mut w = World::new(1, 1);
+    let job = w.submit(
+        1,
+        search("space: {x: {uniform: [0, 1]}}\nsearch: {random: 3}\nbudget: 10s"),
+    );
+    for beam in [0, 3] {
+        w.pass(60_000);
+        w.place(job, 0, [beam]);
+        report(&mut w, job, beam, 1, 0.5);
+        w.check();
+        w.pass(9_999);
+        assert_eq!(stopped(&w), [0; 0]);
+        w.pass(1);
+        assert_eq!((stopped(&w), w.state.next_timer()), (vec![beam], None));
+        w.finish(job, 0, beam, ended_by(StopCause::Requested));
+        assert_eq!(w.job_state(job), JobState::Completed);
+        extend(&mut w, job, |spec| spec.with_more(2));
+    }
+}
+
+#[test]
+fn the_next_job_gets_the_best_or_does_not_run() {
+    let next = |name: &str| {
+        file(&format!(
+            "job: last\nafter: [search]\ncommand: [fit, '{{search.best.{name}}}']"
+        ))
+    };
+    let mut w = World::new(1, 1);
+    let job = w.submit(1, search("space: {x: [3.9, 3.10]}"));
+    assert!(
+        w.err(submission(2, next("y")))
+            .message
+            .contains("has no parameter y")
+    );
+    let (before, lacking) = (w.submit(2, next("x")), w.submit(3, next("result.model")));
+    run(&mut w, job);
+    for id in [before, w.submit(4, next("x"))] {
+        assert_eq!(
+            w.job(id).spec().command_of(0, id, 1).unwrap().argv,
+            ["fit", "3.10"]
+        );
+    }
+    assert_eq!(w.job_state(lacking), JobState::Cancelled);
+}
+
+#[test]
+fn a_parameter_is_searched_only_where_its_condition_holds() {
+    let space =
+        "space: {opt.name: [sgd, adam], momentum: {choice: [0, 0.90], when: {opt.name: sgd}}}";
+    let spec = file(&format!("sweep: a\ncommand: [x, '{{args}}']\n{space}"));
+    let lines =
+        (0..spec.task_count()).map(|i| spec.command_of(i, job_id(1), 1).unwrap().argv.join(" "));
+    let wanted = [
+        "x --opt.name=sgd --momentum=0",
+        "x --opt.name=sgd --momentum=0.90",
+        "x --opt.name=adam",
+    ];
+    assert_eq!(lines.collect::<Vec<_>>(), wanted);
+}

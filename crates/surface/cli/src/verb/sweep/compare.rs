@@ -1,0 +1,115 @@
+//! `sweep compare`: sweeps side by side, wherever each of them ran.
+
+use std::collections::BTreeSet;
+
+use prism_api::{Op, SweepView};
+use prism_client::Ask;
+use prism_types::{Millis, Reason};
+use serde_json::{Value, json};
+
+use super::show::{aggregate, counted};
+use crate::exit::{Done, Exit, Failure};
+use crate::output::{Column, Out, Table, human};
+use crate::server::{Server, typed};
+use crate::settings;
+use crate::verb::job::{exact, shown_state};
+use crate::verb::run::{self, Visit};
+
+/// Shows them.
+///
+/// # Errors
+/// When one is neither on the server nor ran here, or the output cannot be written.
+pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Done {
+    let mut sweeps = Vec::new();
+    for name in names {
+        sweeps.push(typed::<SweepView>(&find(name, server, out).await?)?);
+    }
+    let items = sweeps.iter().map(|s| json!({
+        "id": s.id, "name": s.name, "status": s.status, "objective": s.objective, "best": s.best,
+        "aggregate": s.aggregate, "counts": s.counts, "beams_ms": beams_time(s).0,
+    }));
+    out.doc(&items.collect(), || table(&sweeps))?;
+    Ok(Exit::Ok)
+}
+
+async fn find(name: &str, server: Option<&Server>, out: &Out) -> Result<Value, Failure> {
+    let ask = || Ask::new(Op::SweepGet).at(name);
+    let missing = match server {
+        Some(server) => match server.ask(ask()).await {
+            Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().named => e,
+            answer => return answer,
+        },
+        None => settings::no_server(Some(name)),
+    };
+    let mut found = Value::Null;
+    let here = run::of_last(name, Visit::Peek, out, async |server| {
+        found = server.ask(ask()).await?;
+        Ok(Exit::Ok)
+    });
+    Box::pin(here).await.unwrap_or(Err(missing))?;
+    Ok(found)
+}
+
+fn beams_time(sweep: &SweepView) -> Millis {
+    Millis(sweep.completed.iter().filter_map(|beam| beam.wall_ms).sum())
+}
+
+fn table(sweeps: &[SweepView]) -> Table {
+    let names = sweeps.iter().map(|s| (s.name.clone(), Column::Cut));
+    let mut table = Table::with(
+        [("sweep".to_owned(), Column::Whole)]
+            .into_iter()
+            .chain(names)
+            .collect::<Vec<_>>(),
+    );
+    let mut row = |name: &str, cell: &dyn Fn(&SweepView) -> Option<String>| {
+        if sweeps.iter().any(|s| cell(s).is_some()) {
+            let cells = sweeps.iter().map(|s| cell(s).unwrap_or_default());
+            table.row([name.to_owned()].into_iter().chain(cells));
+        }
+    };
+    row("id", &|s| Some(s.id.to_string()));
+    row("status", &|s| Some(shown_state(s.status, s.paused)));
+    row("why", &|s| s.message.clone());
+    row("objective", &|s| {
+        s.objective
+            .as_ref()
+            .map(|o| format!("{} {}", o.direction, o.metric))
+    });
+    row("best beam", &|s| Some(s.best.as_ref()?.index.to_string()));
+    row("  runner", &|s| {
+        Some(
+            s.best
+                .as_ref()
+                .filter(|_| s.runners.len() > 1)?
+                .runner
+                .clone(),
+        )
+    });
+    let metrics: BTreeSet<&String> = sweeps
+        .iter()
+        .filter_map(|s| Some(&s.objective.as_ref()?.metric))
+        .collect();
+    for metric in metrics {
+        row(&format!("  {metric}"), &|s| {
+            s.best.as_ref()?.result.get(metric).map(exact)
+        });
+    }
+    let mut seen = BTreeSet::new();
+    for name in sweeps
+        .iter()
+        .flat_map(|s| &s.parameters)
+        .filter(|name| seen.insert(*name))
+    {
+        row(&format!("  {name}"), &|s| {
+            s.best.as_ref()?.point.get(name).map(exact)
+        });
+    }
+    row("aggregate", &aggregate);
+    row("beams", &|s| Some(counted(s)));
+    row("their time", &|s| Some(human::duration(beams_time(s))));
+    row("took", &|s| {
+        Some(human::duration(s.finished?.since(s.started?)))
+    });
+    table
+}

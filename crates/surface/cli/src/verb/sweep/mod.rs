@@ -1,0 +1,221 @@
+//! `sweep`: parameter sweeps.
+
+mod beams;
+mod compare;
+mod show;
+
+use std::path::{Path, PathBuf};
+
+use beams::ShownArgs;
+use clap::{Args, Subcommand};
+pub use compare::compare;
+use prism_api::{Op, SweepView};
+use prism_client::Ask;
+use prism_spec::Submission;
+use serde_json::Value;
+pub use show::{ended, listing, one};
+
+use super::job::{self, WhichArgs};
+use crate::exit::{Done, Exit, Failure};
+use crate::listing::{ListArgs, show};
+use crate::output::{Out, human};
+use crate::server::{Server, typed};
+use crate::spec_file;
+
+/// Submit parameter sweeps to a server and look at them.
+#[derive(Subcommand, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl sweep run examples/digits/sweep.yaml
+  prismctl sweep ls
+  prismctl sweep get digits-learning-rate -o json
+  prismctl sweep get digits-learning-rate --sort lr --columns lr,accuracy
+  prismctl sweep extend digits-learning-rate --points 12
+  prismctl sweep finish digits-learning-rate
+
+Without a server, `prismctl run FILE` runs a sweep on this machine.")]
+pub enum SweepCommand {
+    /// Submit a sweep file, wait for it, and print its result
+    Run(SweepRunArgs),
+    /// List sweeps, newest first
+    Ls {
+        #[command(flatten)]
+        list: ListArgs,
+        #[command(flatten)]
+        which: WhichArgs,
+    },
+    /// Show one sweep with all its beams
+    Get {
+        /// Id or name
+        sweep: String,
+        #[command(flatten)]
+        shown: ShownArgs,
+    },
+    /// Show sweeps side by side: the best of each, and what it took
+    Compare {
+        /// Ids or names
+        #[arg(num_args = 2.., required = true, value_name = "SWEEP")]
+        sweeps: Vec<String>,
+    },
+    /// Add points to a sweep, run only those, and print the result of all
+    Extend {
+        /// Id or name
+        sweep: String,
+        /// Its file, with more values or points in it
+        #[arg(required_unless_present = "points", conflicts_with = "points")]
+        file: Option<PathBuf>,
+        /// So many more points of its own search
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+        points: Option<u32>,
+        /// Only add them, and print its id
+        #[arg(short, long)]
+        detach: bool,
+    },
+    /// End the beams now with what they have reached, and run the aggregate over that
+    Finish {
+        /// Id or name
+        sweep: String,
+    },
+    /// End a sweep; beams that have completed keep their result
+    Cancel {
+        /// Id or name
+        sweep: String,
+    },
+    /// Go on with a sweep after a pause
+    Resume {
+        /// Id or name
+        sweep: String,
+    },
+}
+
+impl SweepCommand {
+    /// The sweep it names, and whether it changes something.
+    pub fn about(&self) -> (Option<String>, bool) {
+        match self {
+            Self::Run(_) => (None, true),
+            Self::Ls { .. } | Self::Compare { .. } => (None, false),
+            Self::Get { sweep, .. } => (Some(sweep.clone()), false),
+            Self::Extend { sweep, .. }
+            | Self::Finish { sweep }
+            | Self::Cancel { sweep }
+            | Self::Resume { sweep } => (Some(sweep.clone()), true),
+        }
+    }
+}
+
+/// Submit a sweep file, wait for it, and print its result.
+#[derive(Args, Debug)]
+pub struct SweepRunArgs {
+    /// Sweep file in YAML, JSON or TOML; `-` is standard input
+    file: PathBuf,
+    /// Only submit it, and print its id
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// Does it.
+///
+/// # Errors
+/// What the server says, or when the output cannot be written.
+pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
+    match command {
+        SweepCommand::Run(args) => return submit(&args, server, out).await,
+        SweepCommand::Ls { list, which } => {
+            let ask = which.narrow(list.narrow(Ask::new(Op::SweepList)));
+            show(server, out, ask, list.limit, list.watch, listing).await?;
+        }
+        SweepCommand::Get { sweep, shown } => {
+            let answer = server.ask(Ask::new(Op::SweepGet).at(sweep)).await?;
+            show::show_as(&answer, &shown, out)?;
+        }
+        SweepCommand::Finish { sweep } => {
+            let answer = server.ask(Ask::new(Op::SweepFinish).at(sweep)).await?;
+            return until_over(&answer, false, server, out).await;
+        }
+        SweepCommand::Compare { sweeps } => return compare(&sweeps, Some(server), out).await,
+        SweepCommand::Extend {
+            sweep,
+            file,
+            points,
+            detach,
+        } => {
+            let mut ask = Ask::new(Op::SweepExtend).at(sweep).maybe("points", points);
+            if let Some(file) = file {
+                ask = ask.json(&read(&file, server)?.to_wire());
+            }
+            let answer = server.ask(ask).await?;
+            out.note(&extended(&typed(&answer)?));
+            return until_over(&answer, detach, server, out).await;
+        }
+        SweepCommand::Cancel { sweep } => {
+            let answer = server.ask(Ask::new(Op::SweepCancel).at(sweep)).await?;
+            one(&answer, out)?;
+        }
+        SweepCommand::Resume { sweep } => {
+            let answer = server.ask(Ask::new(Op::SweepResume).at(sweep)).await?;
+            one(&answer, out)?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// What to say of a sweep that was just extended.
+pub fn extended(sweep: &SweepView) -> String {
+    let (kept, new) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
+    let (kept, new) = (human::plural(kept, "beam"), human::count(new));
+    format!(
+        "extending sweep {} ({}): {kept} kept, {new} to run",
+        sweep.name, sweep.id
+    )
+}
+
+fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
+    let mut submission = spec_file::submission(file)?;
+    if submission.spec.sweep().is_none() {
+        return Err(
+            Failure::usage(format!("{} holds a job, not a sweep", file.display()))
+                .next(format!("prismctl job submit {}", file.display())),
+        );
+    }
+    spec_file::place(&mut submission, server.target().namespace.as_ref());
+    Ok(submission)
+}
+
+async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
+    let answer = job::send(server, &read(&args.file, server)?, None).await?;
+    let sweep: SweepView = typed(&answer)?;
+    if !args.detach {
+        out.note(&format!("sweep {} is submitted", sweep.id));
+    }
+    sweep.message.iter().for_each(|message| out.note(message));
+    job::warn(&sweep.id.to_string(), server, out).await;
+    until_over(&answer, args.detach, server, out).await
+}
+
+/// Waits for a sweep and shows it; with `detach` only its id.
+async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> Done {
+    let id = sweep["id"].as_str().unwrap_or_default().to_owned();
+    if detach {
+        out.print(&format!("{id}\n"))?;
+        return Ok(Exit::Ok);
+    }
+    let mut follow = job::Follow::new(out);
+    let over = job::interruptible(follow.until_over(server, &id, job::LOOK_MIN)).await?;
+    drop(follow);
+    if over.is_none() {
+        out.note(&format!(
+            "no longer waiting; the sweep goes on: prismctl job wait {id}"
+        ));
+        return Ok(Exit::Interrupted);
+    }
+    let answer = server.ask(Ask::new(Op::SweepGet).at(id)).await?;
+    one(&answer, out)?;
+    let sweep: SweepView = typed(&answer)?;
+    if sweep.counts.failed > 0 {
+        out.note(&format!(
+            "run only what failed again: prismctl job retry {}",
+            sweep.id
+        ));
+    }
+    Ok(ended(&sweep))
+}

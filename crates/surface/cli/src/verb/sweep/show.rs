@@ -1,0 +1,253 @@
+//! A sweep, and a list of them, as people see it.
+
+use prism_api::{BeamStatus, SweepSummary, SweepView};
+use serde_json::Value;
+
+use super::beams::{Beams, ShownArgs};
+use crate::exit::{Exit, Failure};
+use crate::output::{Column, Format, Out, Table, human};
+use crate::server::{now, typed, typed_all};
+use crate::verb::job::{self, compact, shown_state};
+
+/// Shows one sweep.
+///
+/// # Errors
+/// When the answer is none, or the output cannot be written.
+pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
+    show_as(answer, &ShownArgs::default(), out)
+}
+
+pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
+    if !matches!(out.format, Format::Table | Format::Csv) {
+        if *shown != ShownArgs::default() {
+            return Err(Failure::usage(
+                "--sort and --columns go with a table and with -o csv",
+            ));
+        }
+        return out.doc(answer, Table::fields);
+    }
+    let sweep: SweepView = typed(answer)?;
+    let beams = Beams::of(&sweep, shown)?;
+    if out.format == Format::Csv {
+        // What has no place among rows of beams.
+        let left = sweep.pending.len() as u64;
+        let left = (left > 0).then(|| format!("{} not over yet", human::plural(left, "beam")));
+        let last = aggregate(&sweep).map(|said| format!("aggregate: {said}"));
+        [&left, &sweep.message, &last]
+            .into_iter()
+            .flatten()
+            .for_each(|note| out.note(note));
+        return beams.csv(out);
+    }
+    let (table, hidden) = beams.table();
+    if !table.is_empty() {
+        out.table(&table)?;
+        out.print("\n")?;
+    }
+    let mut fields = fields(&sweep);
+    if hidden > 0 {
+        let more = human::plural(hidden as u64, "more field");
+        fields.row([
+            "not shown",
+            &format!("{more} of results: --columns, -o csv"),
+        ]);
+    }
+    out.table(&fields)
+}
+
+/// The result of its aggregate, or why there is none.
+pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
+    let a = sweep.aggregate.as_ref()?;
+    let said = a.message.as_deref().unwrap_or_default();
+    Some(match (a.reason, &a.result) {
+        (Some(reason), _) if a.status == "failed" => {
+            format!("failed, {}", super::beams::why(reason, said))
+        }
+        (None, Some(result)) => compact(result),
+        _ if said.is_empty() => a.status.clone(),
+        _ => format!("{}: {said}", a.status),
+    })
+}
+
+/// How many beams it has, and what became of them.
+pub(super) fn counted(sweep: &SweepView) -> String {
+    let (over, left) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
+    let mut text = format!(
+        "{} of {} over",
+        human::count(over),
+        human::count(over + left)
+    );
+    let ended = |status| {
+        sweep
+            .completed
+            .iter()
+            .filter(|b| b.status == status)
+            .count()
+    };
+    for (n, what) in [
+        (ended(BeamStatus::EarlyStopped), "stopped early"),
+        (ended(BeamStatus::Failed), "failed"),
+        (ended(BeamStatus::Cancelled), "cancelled"),
+        (
+            sweep
+                .pending
+                .iter()
+                .filter(|b| b.status == "running")
+                .count(),
+            "running",
+        ),
+    ] {
+        if n > 0 {
+            text.push_str(&format!(", {} {what}", human::count(n as u64)));
+        }
+    }
+    text
+}
+
+/// The exit code that goes with how a sweep ended. A beam that was given up early by rule is no failure.
+pub fn ended(sweep: &SweepView) -> Exit {
+    let well = |s: &BeamStatus| matches!(s, BeamStatus::Done | BeamStatus::EarlyStopped);
+    let counted = sweep.counts.failed + sweep.counts.cancelled == 0;
+    let all_well = (!sweep.truncated || counted)
+        && sweep.pending.is_empty()
+        && sweep.completed.iter().all(|b| well(&b.status))
+        && sweep
+            .aggregate
+            .as_ref()
+            .is_none_or(|a| a.status.eq_ignore_ascii_case("done"));
+    match job::ended(sweep.status) {
+        Exit::Partial if all_well => Exit::Ok,
+        other => other,
+    }
+}
+
+/// Sweeps as rows.
+///
+/// # Errors
+/// When an answer is none.
+pub fn listing(items: &[Value]) -> Result<Table, Failure> {
+    let mut t = Table::new([
+        ("id", Column::Whole),
+        ("name", Column::Cut),
+        ("status", Column::Whole),
+        ("done", Column::Right),
+        ("failed", Column::ExtraRight),
+        ("best", Column::Cut),
+        ("age", Column::ExtraRight),
+    ]);
+    let now = now();
+    for s in typed_all::<SweepSummary>(items)? {
+        t.row([
+            s.id.to_string(),
+            s.name,
+            shown_state(s.status, s.paused),
+            format!("{}/{}", s.counts.done(), s.counts.total),
+            s.counts.failed.to_string(),
+            s.best.map_or(String::new(), |b| compact(&b.result)),
+            human::age(s.created, now),
+        ]);
+    }
+    Ok(t)
+}
+
+fn fields(sweep: &SweepView) -> Table {
+    let mut t = Table::fields();
+    t.row(["id", &sweep.id.to_string()]);
+    t.row(["name", &sweep.name]);
+    if !sweep.task.is_empty() {
+        t.row(["task", &sweep.task]);
+    }
+    t.row(["status", &shown_state(sweep.status, sweep.paused)]);
+    if let Some(message) = &sweep.message {
+        t.row(["why", message]);
+    }
+    t.row(["beams", &counted(sweep)]);
+    if sweep.truncated {
+        t.row([
+            "not shown",
+            "all beams: they are too many for one answer; prismctl job results prints each",
+        ]);
+    }
+    if let Some(best) = &sweep.best {
+        t.row([
+            "best",
+            job::best(best, sweep.objective.as_ref()).trim_start_matches("best "),
+        ]);
+    }
+    for r in sweep.results.iter().flatten() {
+        let output = r.output.as_ref().map_or_else(|| r.status.clone(), compact);
+        t.row([&format!("runner {}", r.runner), &output]);
+    }
+    if let Some(said) = aggregate(sweep) {
+        t.row_in_full(["aggregate".to_owned(), said]);
+    }
+    if let (Some(started), Some(finished)) = (sweep.started, sweep.finished) {
+        t.row(["took", &human::duration(finished.since(started))]);
+    }
+    t
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prism_api::Described;
+    use serde_json::json;
+
+    /// The sample of the wire type with these fields: it keeps working when others are added.
+    fn sample(status: &str, beams: Value) -> SweepView {
+        let mut v = serde_json::to_value(SweepView::sample()).unwrap();
+        let fields = json!({
+            "status": status, "completed": beams, "pending": [], "aggregate": null, "parameters": ["lr"],
+            "runners": ["main"], "truncated": false, "objective": {"direction": "maximize", "metric": "accuracy"},
+        });
+        v.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        serde_json::from_value(v).unwrap()
+    }
+
+    fn beam(index: u32, status: &str, accuracy: Value) -> Value {
+        json!({"index": index, "point": {"lr": 0.1}, "runner": "main", "status": status,
+               "result": {"accuracy": accuracy, "loss\u{1b}": 0.5}, "attempt": 1, "node": "n", "started": 1,
+               "wall_ms": 1500, "cpu_us": 1, "memory_peak": 1})
+    }
+
+    #[test]
+    fn beams_are_shown_best_first_and_safely() {
+        let s = sample(
+            "COMPLETED",
+            json!([
+                beam(0, "done", json!(0.5)),
+                beam(1, "early_stopped", json!(0.99)),
+                beam(2, "done", json!(0.9)),
+                beam(3, "done", json!("text"))
+            ]),
+        );
+        let (table, _) = Beams::of(&s, &ShownArgs::default()).unwrap().table();
+        let shown = table.render(Some(80), |_| None);
+        let order = shown
+            .lines()
+            .skip(1)
+            .filter_map(|line| line.split_whitespace().next());
+        assert_eq!(order.collect::<Vec<_>>(), ["1", "2", "0", "3"]);
+        assert!(shown.starts_with("BEAM   LR  STATUS"), "{shown}");
+        assert!(
+            shown.contains("LOSS\\X1B") && !shown.contains('\u{1b}'),
+            "{shown}"
+        );
+        assert!(shown.lines().all(|l| crate::output::text::width(l) <= 80));
+    }
+
+    #[test]
+    fn early_stopped_beams_are_fine() {
+        let fine = json!([
+            beam(0, "done", json!(1)),
+            beam(1, "early_stopped", json!(0))
+        ]);
+        let bad = json!([beam(0, "done", json!(1)), beam(1, "failed", json!(0))]);
+        assert_eq!(ended(&sample("COMPLETED", fine.clone())), Exit::Ok);
+        assert_eq!(ended(&sample("PARTIALLY_COMPLETED", fine)), Exit::Ok);
+        assert_eq!(ended(&sample("PARTIALLY_COMPLETED", bad)), Exit::Partial);
+        assert_eq!(ended(&sample("FAILED", json!([]))), Exit::Failure);
+    }
+}

@@ -1,0 +1,147 @@
+//! Nothing is computed twice, and what was computed is gone on from.
+
+use prism_e2e::{Place, Server, until};
+use serde_json::json;
+
+use super::{SWEEP, beams, each, run, written};
+
+#[test]
+fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
+    let (alone, server) = (Place::new(), Server::start());
+    for place in [&alone, &server.place] {
+        let script = "[ $X$PRISM_TASK_ATTEMPT != 21 ] && say acc $X";
+        let file = |values: &str| {
+            written(
+                place,
+                script,
+                &format!("space: {{x: {values}}}\naggregate: {{script: sum.sh}}"),
+            )
+        };
+        place.write("sum.sh", "echo no such column >&2; exit 1");
+        let told = place.ctl(&["run", &file("[1, 2]")]).expect(3);
+        assert!(
+            told.stdout.contains("failed, exit_code: no such column"),
+            "{}",
+            told.stdout
+        );
+        assert!(told.stderr.contains("only what failed"), "{}", told.stderr);
+        place.write(
+            "sum.sh",
+            r#"echo "{\"done\": $(grep -o done results.json | wc -l)}""#,
+        );
+        let more = run(place, &file("[3, 1, 2]"), 0);
+        assert_eq!(each(&more, "/point/x"), json!([1, 2, 3]));
+        assert_eq!(each(&more, "/attempt"), json!([1, 2, 1]));
+        assert_eq!(more["aggregate"]["result"]["done"], 3);
+        let fewer = run(place, &file("[1]"), 0);
+        assert_eq!(each(&fewer, "/point/x"), json!([1]));
+    }
+}
+
+#[test]
+fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
+    let (alone, server) = (Place::new(), Server::start());
+    for place in [&alone, &server.place] {
+        let first = run(
+            place,
+            &written(
+                place,
+                "say acc $X",
+                "space: {x: {uniform: [0, 1]}}\nsearch: {bayes: 8}",
+            ),
+            0,
+        );
+        let more = place
+            .ctl(&["sweep", "extend", "s", "--points", "4", "-o", "json"])
+            .expect(0)
+            .json();
+        assert_eq!(
+            (&beams(&more)[..8], beams(&more).len()),
+            (&beams(&first)[..], 12)
+        );
+        assert_eq!(each(&more, "/point/x"), each(&more, "/result/acc"));
+        let best = more["best"]["point"]["x"].to_string();
+        let next = place.write(
+            "next.yaml",
+            "job: next\nafter: [s]\ncommand: echo {s.best.x}",
+        );
+        run(place, &next, 0);
+        assert_eq!(
+            place.ctl(&["job", "logs", "next"]).expect(0).stdout.trim(),
+            best
+        );
+        let both = place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stdout;
+        assert_eq!(both.matches(&best).count(), 4, "{both}");
+    }
+}
+
+#[test]
+fn generations_and_attempts_go_on_from_checkpoints() {
+    let place = Place::new();
+    std::fs::create_dir(place.work().join("saved")).expect("a folder");
+    let script = r#"[ -e "$PRISM_CHECKPOINT" ] || { cat "${PRISM_RESTORE:-/dev/null}" params.json > "$PRISM_CHECKPOINT"; exit 1; }
+say acc $X; say age $(wc -l < "$PRISM_CHECKPOINT")"#;
+    let more = "space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 3}}\n\
+                volumes: [saved]\ncheckpoints: saved\nretries: 1\nbackoff: {initial: 10ms}";
+    let sweep = run(&place, &written(&place, script, more), 0);
+    assert_eq!(each(&sweep, "/result/age"), json!([1, 1, 2, 2, 3, 3]));
+    let (x, parents) = (each(&sweep, "/point/x"), each(&sweep, "/parent"));
+    let better = usize::from(x[1].as_f64() > x[0].as_f64());
+    assert_eq!(
+        [&parents[2], &parents[3]],
+        [better; 2].map(|b| json!(b)).each_ref()
+    );
+    assert_eq!(x[2 + better], x[better]);
+}
+
+#[test]
+fn what_finished_while_nobody_watched_is_shown_and_not_run_again() {
+    let server = Server::start();
+    let file = written(
+        &server.place,
+        "say acc $X; sleep 600",
+        "space: {x: [1, 2, 3]}\nconcurrency: 2",
+    );
+    let evening = server.place.start("prismctl", &["run", &file]);
+    until("the metrics of beams that run", || {
+        let rows = server.ctl(&["sweep", "get", "s", "-o", "csv"]).stdout;
+        (rows.contains("1,2,running,2") && rows.contains("0,1,running,1")).then_some(())
+    });
+    evening.signal(rustix::process::Signal::INT);
+    evening.wait(SWEEP).expect(130);
+    let night = server
+        .ctl(&["sweep", "finish", "s", "-o", "json"])
+        .expect(0)
+        .json();
+    assert_eq!(
+        each(&night, "/status"),
+        json!(["early_stopped", "early_stopped", "cancelled"])
+    );
+    assert_eq!(run(&server.place, &file, 0), night);
+}
+
+#[test]
+fn an_interrupted_sweep_shows_what_it_has_and_can_finish_with_that() {
+    let place = Place::new();
+    let file = written(
+        &place,
+        "[ $X = 1 ] || sleep 600; say acc $X",
+        "space: {x: [1, 2]}",
+    );
+    let running = place.start("prismctl", &["run", &file]);
+    let has_best = || {
+        place
+            .ctl(&["sweep", "get", "s"])
+            .stdout
+            .contains("acc=1 at x=1")
+    };
+    until("a first result", || has_best().then_some(()));
+    running.signal(rustix::process::Signal::INT);
+    running.wait(SWEEP).expect(130);
+    assert!(has_best());
+    let sweep = place
+        .ctl(&["sweep", "finish", "s", "-o", "json"])
+        .expect(0)
+        .json();
+    assert_eq!(each(&sweep, "/status"), json!(["done", "cancelled"]));
+}

@@ -1,0 +1,112 @@
+//! The best is the best, however beams print and end, and all of the answer arrives.
+
+use prism_e2e::{Place, Server};
+use serde_json::json;
+
+use super::{each, run, written};
+
+#[test]
+fn beams_are_ranked_however_they_print_and_what_failed_or_diverged_comes_last() {
+    let place = Place::new();
+    let script = r#"case $X in
+1) say acc 9; exit 1;; 2) say acc 9; say acc NaN;; 3) say acc '[3]';; 4) printf '{\n  "acc": 4\n}\n';;
+5) say acc "5, \"curve\": [$(seq -s, 20000)]";; 6) say acc '"6"'; say note '"=1+1"';; esac"#;
+    let file = written(&place, script, "space: {x: {range: [1, 6]}}");
+    let rows = place.ctl(&["run", &file, "-o", "csv"]).expect(3).stdout;
+    let wanted = "index,x,status,acc,note,reason\n5,6,done,6,'=1+1,\n4,5,done,5,,\n3,4,done,4,,\n2,3,done,[3],,\n1,2,done,,,\n0,1,failed,9,,exit_code\n";
+    assert_eq!(rows, wanted);
+    let rows = place
+        .ctl(&[
+            "sweep",
+            "get",
+            "s",
+            "--sort",
+            "x",
+            "--columns",
+            "acc",
+            "-o",
+            "csv",
+        ])
+        .expect(0)
+        .stdout;
+    assert!(
+        rows.starts_with("index,status,acc,reason\n0,failed,9"),
+        "{rows}"
+    );
+}
+
+#[test]
+fn a_large_table_has_every_beam() {
+    let server = Server::start();
+    let file = written(
+        &server.place,
+        r#"say acc "$X, \"curve\": [$(seq -s, 8000)]""#,
+        "space: {x: {range: [1, 40]}}",
+    );
+    run(&server.place, &file, 0);
+    let rows = server
+        .api()
+        .get("/api/v1/sweeps/s/results?format=csv")
+        .expect(200)
+        .text();
+    assert_eq!(
+        rows.lines().filter(|row| row.ends_with(",8000]\"")).count(),
+        40
+    );
+}
+
+#[test]
+fn a_beam_with_long_lines_is_stopped_and_has_time_to_save() {
+    let place = Place::new();
+    let script = r#"trap 'sleep 1; say saved true; exit 1' TERM
+say acc "$X, \"layers\": [$(seq -s, 5000)]"; [ $X = 2 ] || { sleep 600 & wait; }"#;
+    let more = "space: {x: [2, 1]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
+    let sweep = run(&place, &written(&place, script, more), 0);
+    assert_eq!(each(&sweep, "/status"), json!(["done", "early_stopped"]));
+    assert_eq!(each(&sweep, "/result")[1], json!({"saved": true, "acc": 1}));
+}
+
+#[test]
+fn what_was_reached_in_the_time_of_a_beam_or_of_the_whole_counts() {
+    for time in ["early_stop: {after: 5s}", "budget: 5s"] {
+        let place = Place::new();
+        let sweep = run(
+            &place,
+            &written(
+                &place,
+                "say acc $X; sleep 600",
+                &format!("space: {{x: [1, 2]}}\n{time}"),
+            ),
+            0,
+        );
+        assert_eq!(sweep["best"]["point"]["x"], 2, "{sweep}");
+    }
+}
+
+#[test]
+fn mistakes_are_named() {
+    let rule = "early_stop: {halving: {rounds: 1, metric: loss";
+    for (script, more, code, said) in [
+        ("say val_acc 1", String::new(), 0, "did you mean val_acc?"),
+        ("say acc 1", format!("{rule}}}}}"), 2, "which way is better"),
+        (
+            "say acc 1; say los 1",
+            format!("{rule}, direction: minimize}}}}"),
+            0,
+            "did you mean los?",
+        ),
+        (
+            "say acc 1",
+            "space: {x: [1, 2]}\nsearch: {random: 3}".to_owned(),
+            0,
+            "the space has only 2",
+        ),
+    ] {
+        let place = Place::new();
+        let told = place
+            .ctl(&["run", &written(&place, script, &more)])
+            .expect(code);
+        let told = told.stdout + &told.stderr;
+        assert!(told.contains(said), "{told}");
+    }
+}

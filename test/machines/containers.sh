@@ -56,6 +56,15 @@ if [ "$left $ended" = " 0" ]; then
 else
     echo "FAILED a server that is a container's first process: it ended with $ended and left as zombies: $left"
 fi
+# As a pod with runAsUser and fsGroup has it: no home, and a volume that hands its group down.
+install -d -m 2775 -g 2000 "$run/volume"
+if docker run --rm --network none -v "$programs:/programs:ro" -e PATH=/programs:/usr/bin:/bin -u 10001:10001 --group-add 2000 \
+    -v "$run/volume:/var/lib/prism" --security-opt seccomp=unconfined prism-checks timeout 120 sh -c 'prismd --bootstrap --api=127.0.0.1:0 &
+    until prismctl info; do sleep 0.5; done; prismctl run --disk 10Mi -- true && test -e /var/lib/prism/server/format' > "$run/pod" 2>&1; then
+    echo "ok a server of an id without an account keeps its data and runs tasks on a shared volume"
+else
+    echo "FAILED a server of an id without an account: $(tail "$run/pod")"
+fi
 check plain
 check plain -u 1000
 # Here /proc is still partly covered, and sandboxes see the container's own.

@@ -266,7 +266,7 @@ fn leader_stopped(e: prism_node::ControlError, on_etcd: bool) -> Failed {
 
 /// The life of a node that runs work for a server.
 async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
-    let node = prism_node::start_worker(config, settings.join).await?;
+    let node = prism_node::start_worker(config, settings.join.clone()).await?;
     let mut end = End::listen();
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
@@ -274,12 +274,27 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
     let _ = writeln!(
         std::io::stdout(),
         "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  \
-         what it runs goes on when it is stopped, and is taken up again at the next start"
+         {}",
+        after_stop(&settings)
     );
     end.asked().await;
     tracing::info!("stopping");
     node.stop().await;
     Ok(())
+}
+
+/// What becomes of its work when it is stopped.
+fn after_stop(settings: &Settings) -> String {
+    if settings.mode == Mode::Dev {
+        return "Ctrl-C ends it and everything it runs".to_owned();
+    }
+    match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
+        Some(unit) => format!(
+            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
+        ),
+        None => "what it runs goes on when it is stopped, and is taken up again at the next start"
+            .to_owned(),
+    }
 }
 
 /// The API's address, as those who use it from here write it.
@@ -327,12 +342,7 @@ async fn announce(settings: &Settings, node: &Node) -> Result<Option<Name>, Stri
         format!("use it with: prismctl --context {name}")
     };
     notify::ready();
-    let ends = match settings.mode {
-        Mode::Dev => "Ctrl-C ends it and everything it runs",
-        Mode::Bootstrap | Mode::Join | Mode::Expect | Mode::Worker => {
-            "what it runs goes on when it is stopped, and is taken up again at the next start"
-        }
-    };
+    let ends = after_stop(settings);
     let (data, saved) = (settings.data_dir.display(), path.display());
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
         format!("\n  members  come to {address}; let one join with: prismctl server join-token")

@@ -6,6 +6,8 @@ use prism_cli::dirs;
 
 use crate::settings::Mode;
 
+const OF_MACHINE: &str = "/var/lib/prism";
+
 /// Where data is, which must be the same place at the next start.
 pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, String> {
     let Some(given) = given else {
@@ -42,11 +44,21 @@ fn whole(path: PathBuf) -> Result<PathBuf, String> {
 fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
     let root = rustix::process::geteuid().is_root();
     let base = if root && dirs::told("XDG_STATE_HOME").is_none() {
-        PathBuf::from("/var/lib/prism")
+        PathBuf::from(OF_MACHINE)
     } else {
         dirs::state().ok_or(
             "neither XDG_STATE_HOME nor a home directory is set: say where to keep data with --data-dir",
         )?
+    };
+    // What a server keeps must not go with a reboot or a container.
+    let base = match dirs::is_temporary(&base) && mode != Mode::Dev {
+        false => base,
+        true if dirs::is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
+        true => {
+            return Err(format!(
+                "this account can write neither in its home nor in {OF_MACHINE}: say where to keep data with --data-dir"
+            ));
+        }
     };
     Ok(base.join(match mode {
         Mode::Dev => "dev",
@@ -62,6 +74,8 @@ pub(crate) fn default_data_dirs() -> Result<Vec<PathBuf>, String> {
     let runs = runs.into_iter().flatten().flatten();
     usual
         .into_iter()
+        // An account without a home may have runs and no place for a server.
+        .filter(|usual| usual.is_ok() || dirs::state().is_none())
         .chain(runs.map(|run| Ok(run.path().join("node"))))
         .collect()
 }

@@ -200,3 +200,15 @@ fn a_second_server_leaves_prismctl_with_the_first() {
     assert_eq!(node(&first), own);
     first.ctl(&["--context", &named, "info"]).expect(0);
 }
+
+#[test]
+fn a_restart_replaces_a_supervisor_that_runs_nothing() {
+    let mut server = Server::started_as(&["--bootstrap", "--serf=127.0.0.1:0"]);
+    server.restart();
+    let old = prism_e2e::supervisor(&server.place.data()).expect("a supervisor");
+    server.stop();
+    assert!(old.is_alive());
+    server.restart();
+    until("its end", || (!old.is_alive()).then_some(()));
+    server.ctl(&["run", "--", "true"]).expect(0);
+}

@@ -2,7 +2,7 @@
 
 import os
 
-from kit import check, main, run, same
+from kit import check, main, run, same, until
 
 PROCESSES = "pgrep -af 'prism|[s]upervise |^sleep 600$' | grep -v pgrep || true"
 MOUNTS = "grep prism /proc/self/mountinfo || true"
@@ -32,6 +32,8 @@ def remove():
     if both:
         run(OF_ANNA)
     same(run("pgrep -c '^sleep$'"), "2\n" if both else "1\n", "programs")
+    run("prismd --bootstrap --api=127.0.0.1:0 --serf=127.0.0.1:0 --data-dir=/var/lib/prism/by-hand > /tmp/by-hand 2>&1 < /dev/null &")
+    until(lambda: "is ready" in run("cat /tmp/by-hand"), "a server that was started by hand")
     # A reason to remove it that must not stand in the way.
     run("echo 'nonsense = 1' >> /etc/prism/prism.toml")
     run("apt-get remove -q -y prism 2>&1 < /dev/null", timeout=300)

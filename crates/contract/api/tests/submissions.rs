@@ -65,6 +65,7 @@ fn sweeps() -> Vec<Value> {
     let rest = json!({
         "space": space, "search": {"random": 4, "seed": 1}, "objective": {"maximize": "acc"},
         "early_stop": {"halving": {"metric": "acc", "rounds": 2}}, "aggregate": {"command": ["cat"]},
+        "budget": "1h", "volumes": [{"path": "/saved"}], "checkpoints": "saved",
     });
     vec![
         with(

@@ -116,10 +116,15 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict]) -> String {
     if r.paused {
         return "it is paused; prismctl job resume lets it go on".to_owned();
     }
-    if let Some(first) = r.waiting_for.first() {
+    let mut living = r.waiting_for.iter().filter(|id| {
+        state
+            .job(**id)
+            .is_some_and(|job| !job.record().state.is_final())
+    });
+    if let Some(first) = living.next() {
         let name = state.job(*first).map(|j| j.spec().name.to_string());
         let what = name.unwrap_or_else(|| first.to_string());
-        return match r.waiting_for.len() - 1 {
+        return match living.count() {
             0 => format!("it waits until job {what} ({first}) completes"),
             more => format!("it waits until job {what} ({first}) and {more} more complete"),
         };

@@ -87,10 +87,12 @@ impl BestRef {
             "index" => Some(best.index.to_string()),
             "runner" => Some(best.runner.clone()),
             "checkpoint" => checkpoint,
-            name => field(
-                best.result.as_deref()?,
-                name.strip_prefix(RESULT).unwrap_or(name),
-            ),
+            name => match name.strip_prefix(RESULT) {
+                Some(name) => field(best.result.as_deref()?, name),
+                // The objective is a number, also where it was printed as a list of one.
+                None => field(best.result.as_deref()?, name)
+                    .map(|n| n.trim_matches(['[', ']', '"']).to_owned()),
+            },
         });
         found.ok_or_else(|| {
             format!(

@@ -55,6 +55,11 @@ pub(crate) fn pieces(text: &str) -> impl Iterator<Item = Piece<'_>> {
 fn name_in(text: &str) -> Option<&str> {
     let inner = text.strip_prefix('{')?;
     let end = inner.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
+    // A metric may be called anything: `val/loss`, `mAP@50`.
+    let end = match inner[..end].contains(crate::best::BEST) {
+        true => inner.find(['{', '}', '\n'])?,
+        false => end,
+    };
     let name = &inner[..end];
     let ok = inner[end..].starts_with('}')
         && (name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')

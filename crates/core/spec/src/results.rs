@@ -84,23 +84,6 @@ impl Columns {
         columns
     }
 
-    /// Those of rows that are all known.
-    pub fn fixed(
-        parameters: Vec<String>,
-        fields: Vec<String>,
-        has_runners: bool,
-        has_reasons: bool,
-    ) -> Self {
-        Self {
-            known: fields.iter().cloned().collect(),
-            runner: None,
-            parameters,
-            fields,
-            has_runners,
-            has_reasons,
-        }
-    }
-
     fn add<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
         for name in names {
             if !self.known.contains(name) {

@@ -229,6 +229,12 @@ impl SweepWork {
         self.plan().is_some_and(|plan| plan.method.learns())
     }
 
+    /// Whether its beams go on from those of the stage before them.
+    pub fn has_stages(&self) -> bool {
+        self.plan()
+            .is_some_and(|plan| plan.method.own_parameter().is_some())
+    }
+
     /// The names that its points have.
     pub fn parameters(&self) -> Vec<String> {
         match self.plan() {

@@ -63,13 +63,13 @@ pub(crate) fn pack_renewed<T: Renewed>(value: &T) -> Vec<u8> {
     pack_as(SECOND, value)
 }
 
-/// A record whose second form has one field more: in the first unless that `says` something, so that earlier servers read it.
-fn pack_earliest<T: Renewed>(value: &T, says: bool) -> Vec<u8> {
+/// A record whose second form has so many fields `more`: in the first unless one `says` something, so that earlier servers read it.
+fn pack_earliest<T: Renewed>(value: &T, more: usize, says: bool) -> Vec<u8> {
     if says {
         return pack_renewed(value);
     }
     let mut bytes = pack(value);
-    bytes.pop();
+    bytes.truncate(bytes.len() - more);
     bytes
 }
 
@@ -198,10 +198,11 @@ impl Change {
                 seq,
                 records,
             } => put(key::results(*job, *block, *seq), pack(records)),
-            Self::Sweep(id, r) => put(key::sweep(*id), pack_earliest(r, r.finish != Finish::No)),
-            Self::Beam(id, beam, r) => {
-                put(key::beam(*id, *beam), pack_earliest(r, r.chosen.is_some()))
-            }
+            Self::Sweep(id, r) => put(key::sweep(*id), pack_earliest(r, 1, r.finish != Finish::No)),
+            Self::Beam(id, beam, r) => put(
+                key::beam(*id, *beam),
+                pack_earliest(r, 2, r.resumed || r.chosen.is_some()),
+            ),
             Self::Sandbox(r) => put(key::sandbox(r.id), pack(r)),
             Self::SandboxRemoved(id) => delete(key::sandbox(*id)),
             Self::Token(r) => put(key::token(r.id), pack_renewed(r)),

@@ -36,7 +36,7 @@ impl Renewed for SweepRecord {
 /// Before searches that learn.
 impl Renewed for BeamRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 1)
+        without_last(from, 2)
     }
 }
 

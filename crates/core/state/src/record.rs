@@ -181,13 +181,16 @@ pub struct BeamRecord {
     pub value: f64,
     /// That line, JSON text.
     pub line: Arc<str>,
-    /// The metric at each rung it reached, in order; infinite where it has diverged since.
+    /// The metric at each rung it reached, in order; infinite where it decides about nobody.
     pub rungs: Vec<f64>,
     /// The rule gave it up.
     pub stopped: bool,
     /// Its point, in a search that learns.
     #[serde(default)]
     pub chosen: Option<Chosen>,
+    /// It may have gone on from what an earlier attempt saved, so that it is further than its lines say.
+    #[serde(default)]
+    pub resumed: bool,
 }
 
 /// `sandboxes/ID`.

@@ -64,6 +64,11 @@ impl Seen {
         self.rested
     }
 
+    /// How many attempts failed on a node, also of tasks that completed elsewhere.
+    pub fn failures_on(&self, no: NodeNo) -> u32 {
+        self.ended.get(&no).map_or(0, |ended| ended.failed)
+    }
+
     /// Whether the last attempt of a task failed there.
     pub fn failed_on(&self, index: u32, no: NodeNo) -> bool {
         self.failed_on.get(&index) == Some(&no)

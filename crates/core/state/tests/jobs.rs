@@ -513,3 +513,20 @@ fn old_failures_do_not_stop_what_is_run_again() {
     assert_eq!(w.job(job).record().cancel, Some(Reason::TooManyFailures));
     w.check();
 }
+
+#[test]
+fn a_job_runs_after_a_group_of_more_than_a_thousand() {
+    let mut w = World::new(1, 1);
+    let (mut part, mut merge) = (array(1), array(1));
+    part.group = Some(name("samples"));
+    (merge.name, merge.after) = (name("merge"), vec!["samples".into()]);
+    let parts: Vec<JobId> = (1..=1_100).map(|n| w.submit(n, part.clone())).collect();
+    let merge = w.submit(2_000, merge);
+    for part in parts.into_iter().rev() {
+        assert!(!w.job(merge).is_open());
+        w.place(part, 0, [0]);
+        w.finish(part, 0, 0, success());
+    }
+    assert!(w.job(merge).is_open());
+    w.check();
+}

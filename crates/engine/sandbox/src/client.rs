@@ -223,6 +223,19 @@ fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
 }
 
 impl ProcessRuntime {
+    /// Ends the supervisor of a directory if it knows of no run. The next one is of this version, and finds the host as it is now.
+    pub fn retire_idle(dir: &Path) {
+        if still_runs(dir) || dial(dir).is_err() {
+            return;
+        }
+        // One that does not answer is left to whoever opens it next.
+        if let Ok(old) = Self::open(Config::new(dir.to_owned(), Box::new(|_| {})))
+            && old.observe().is_ok_and(|known| known.is_empty())
+        {
+            old.shutdown();
+        }
+    }
+
     /// Connects to the supervisor of the directory, starting it if there is none. The program that calls this must call
     /// [`crate::maybe_supervise`] first thing in its `main`, because the supervisor is the same program.
     ///

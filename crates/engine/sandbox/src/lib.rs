@@ -41,4 +41,4 @@ pub use file_ops::{Done, FileOp, Helpers, image_error};
 pub use login::Stay;
 pub use probe::probe;
 pub use scratch::{fresh, recycle};
-pub use supervisor::{maybe_supervise, still_runs, supervisor_main};
+pub use supervisor::{maybe_supervise, shared_service, still_runs, supervisor_main};

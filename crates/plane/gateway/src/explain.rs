@@ -266,9 +266,17 @@ async fn lately(app: &App, id: NodeId) -> Answered<String> {
         .control
         .read(|s| {
             let lately = |job: &&Job| job.record().finished.is_none_or(|at| at.0 >= since);
-            let jobs = s.jobs().rev().take(JOBS).filter(lately);
-            let mut ended = history::ended(s, jobs.map(Job::id));
-            ended.remove(&id).unwrap_or_default()
+            let jobs = || s.jobs().rev().take(JOBS).filter(lately);
+            let mut ended = history::ended(s, jobs().map(Job::id))
+                .remove(&id)
+                .unwrap_or_default();
+            let seen = s.node(id).map(|node| {
+                jobs()
+                    .map(|job| job.seen().failures_on(node.record().no))
+                    .fold(0, u32::saturating_add)
+            });
+            ended.failed = ended.failed.max(seen.unwrap_or(0));
+            ended
         })
         .await;
     let mut text = String::new();

@@ -181,9 +181,18 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         .retryable()
         .detail("node", name.as_str()));
     }
-    let mut missing = Refusal::not_found(format!(
-        "no node that is connected has {of}; it may have been removed to make room"
-    ));
+    let on = app.control.read(|s| {
+        s.job(task.job)?
+            .cell(task.index)
+            .filter(|cell| cell.attempt == task.attempt)?
+            .node()
+    });
+    let mut missing = Refusal::not_found(match on.await.is_some() && ran.is_none() {
+        true => format!("{of} is on the machine where it ran, which was removed from the cluster"),
+        false => {
+            format!("no node that is connected has {of}; it may have been removed to make room")
+        }
+    });
     for id in nodes {
         let Some(node) = app.control.node(id) else {
             continue;

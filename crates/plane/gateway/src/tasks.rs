@@ -50,7 +50,7 @@ pub(crate) struct TaskRow {
     pub(crate) node: Option<String>,
     /// Of a beam: what a search that learns has chosen for it.
     pub(crate) chosen: Option<Chosen>,
-    /// Of a beam: the last line with its metric, in this attempt.
+    /// Of a beam: the last line with its metric, unless it failed since.
     pub(crate) line: Option<Arc<str>>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<T
                         .and_then(|id| Some(s.node(id)?.record().name.to_string())),
                     chosen: beam(task.index).and_then(|beam| beam.chosen.clone()),
                     line: beam(task.index)
-                        .filter(|b| b.step > 0 && b.attempt == task.attempt)
+                        .filter(|b| !b.line.is_empty())
                         .map(|b| b.line.clone()),
                     task,
                 })

@@ -364,6 +364,7 @@ pub(crate) fn open_worker(
         if !config.runs_end_with_node {
             settings.stay = prism_sandbox::Stay::Longer;
         }
+        ProcessRuntime::retire_idle(&data.join("supervisor"));
         let runtime = ProcessRuntime::open(settings)?;
         opened = Some(runtime.clone());
         let runtime: Arc<dyn Runtime> = runtime;

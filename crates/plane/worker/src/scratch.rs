@@ -3,12 +3,24 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 use prism_runtime::HostFiles;
 
 use crate::spread::each_apart;
+
+/// Makes a directory in which all that is made has this account's group. A shared folder, or a pod's volume, hands down another, which a
+/// sandbox has no number for.
+pub(crate) fn make_own(dir: &Path) -> io::Result<()> {
+    const SETGID: u32 = 0o2000;
+    std::fs::create_dir_all(dir)?;
+    match std::fs::metadata(dir)?.permissions().mode() {
+        mode if mode & SETGID == 0 => Ok(()),
+        mode => std::fs::set_permissions(dir, std::fs::Permissions::from_mode(mode & !SETGID)),
+    }
+}
 
 /// Most that are kept.
 const KEPT_MAX: usize = 1024;
@@ -33,7 +45,7 @@ impl Spares {
     /// None yet. `dir` is theirs alone and is begun anew.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
         remove_dir(&dir)?;
-        std::fs::create_dir_all(&dir)?;
+        make_own(&dir)?;
         each_apart(&dir)?;
         let kept = Mutex::default();
         Ok(Self { dir, kept })

@@ -1,7 +1,6 @@
 //! The session loop: what the control plane asks, what the runtime tells, and what is reported back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -146,7 +145,7 @@ impl Worker {
         for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
             let path = config.data_dir.join(name);
             point!("worker.dirs.before_make")
-                .and_then(|()| fs::create_dir_all(&path))
+                .and_then(|()| crate::scratch::make_own(&path))
                 .and_then(|()| each_apart(&path))
                 .and_then(|()| point!("worker.dirs.after_make"))
                 .map_err(|e| directory(&path, e))?;

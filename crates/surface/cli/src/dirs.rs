@@ -48,7 +48,14 @@ pub fn give_to_owner(made: &File, dir: &Path) {
 
 /// `$XDG_CONFIG_HOME/prism`, or `~/.config/prism`.
 pub fn config() -> Option<PathBuf> {
-    told("XDG_CONFIG_HOME").or_else(|| home(".config"))
+    told("XDG_CONFIG_HOME").or_else(|| {
+        let config = home(".config")?;
+        let own = rustix::process::geteuid();
+        match own.is_root() || config.exists() || is_writable(&config) {
+            true => Some(config),
+            false => own_temporary(own.as_raw()),
+        }
+    })
 }
 
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
@@ -66,7 +73,7 @@ pub fn state() -> Option<PathBuf> {
 }
 
 /// Whether the directory can be used or made. A number without an account, as in a container, has `/` for its home.
-fn is_writable(dir: &Path) -> bool {
+pub fn is_writable(dir: &Path) -> bool {
     let there = dir.ancestors().find(|dir| dir.exists());
     there.is_some_and(|dir| rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok())
 }

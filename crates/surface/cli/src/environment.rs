@@ -168,7 +168,7 @@ mod tests {
                 .unwrap()
                 .contains("path of the program")
         );
-        let here = std::env::current_exe().unwrap().display().to_string();
+        let here = "/etc/passwd".to_owned();
         let absent =
             format!("could not be started: program not found: {here}; it is not tried again");
         assert!(hint(&absent, None).unwrap().contains(&here));

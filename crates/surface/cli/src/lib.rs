@@ -11,6 +11,7 @@ pub mod dirs;
 mod environment;
 mod examples;
 mod exit;
+mod habits;
 mod input;
 mod listing;
 mod manual;
@@ -164,6 +165,8 @@ fn visit_of(command: &Command) -> Visit {
     match command {
         Command::Sweep(SweepCommand::Get { .. }) => Visit::Peek,
         Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => Visit::Run,
+        Command::Job(JobCommand::Cancel(_)) => Visit::End,
+        Command::Job(command) if command.needs_no_run() => Visit::Peek,
         _ if command.about().changes => Visit::Change,
         _ => Visit::Look,
     }

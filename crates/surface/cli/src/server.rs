@@ -19,6 +19,8 @@ pub struct Server {
     client: Client,
     target: Target,
     verbose: bool,
+    /// Whether it is the node of a run without a server.
+    pub is_embedded: bool,
 }
 
 impl Server {
@@ -37,6 +39,7 @@ impl Server {
             client,
             target: target.clone(),
             verbose: out.verbose,
+            is_embedded: false,
         })
     }
 

@@ -245,3 +245,71 @@ fn a_long_table_is_whole_also_where_it_could_be_tried_again() {
     assert_eq!(printed.lines().count(), 3_000_000);
     assert!(printed.starts_with("1\n2\n") && printed.ends_with("\n3000000\n"));
 }
+
+#[test]
+fn a_run_whose_reader_has_gone_is_over_and_the_next_one_is_new() {
+    let place = Place::new();
+    let line = [
+        "run",
+        "--volume",
+        "word",
+        "--",
+        "yes $(cat word) | head -n 200000",
+    ];
+    place.write("word", "old");
+    let mut first = place.command("prismctl");
+    let mut first = first
+        .args(line)
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .expect("it starts");
+    drop(first.stdout.take());
+    first.wait().expect("it ends");
+    place.write("word", "new");
+    assert!(place.ctl(&line).expect(0).stdout == "new\n".repeat(200_000));
+}
+
+#[test]
+fn an_interrupted_list_is_read_and_cancelled_and_what_was_saved_of_it_stays() {
+    let place = Place::new();
+    let run = place.start(
+        "prismctl",
+        &[
+            "run",
+            "--array",
+            "3",
+            "--concurrency",
+            "1",
+            "--",
+            "echo {index}; sleep {index}00",
+        ],
+    );
+    let results = || place.ctl(&["job", "results", "command"]);
+    until("a first result", || {
+        results().stdout.contains("COMPLETED").then_some(())
+    });
+    run.signal(rustix::process::Signal::INT);
+    run.wait(LIMIT).expect(130);
+    let told = results().expect(0).stderr;
+    assert!(
+        told.contains("prismctl run --array 3 --concurrency 1 -- 'echo"),
+        "{told}"
+    );
+    place.write("2.out", "saved");
+    place
+        .ctl(&["job", "logs", "command", "--out", "."])
+        .expect(3);
+    let read = |name: &str| std::fs::read_to_string(place.work().join(name)).expect("it is there");
+    assert_eq!([read("0.out"), read("2.out")], ["0\n", "saved"]);
+    place.ctl(&["job", "cancel", "command"]).expect(0);
+    assert!(place.ctl(&["job", "ls"]).stdout.contains("CANCELLED"));
+}
+
+#[test]
+fn what_other_tools_would_have_set_or_added_is_named() {
+    let line = ["run", "--map", "-", "--", "echo $SLURM_ARRAY_TASK_ID"];
+    let told = Place::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
+    for said in ["2 tasks", "SLURM_ARRAY_TASK_ID is not set", "write {item}"] {
+        assert!(told.contains(said), "{told}");
+    }
+}

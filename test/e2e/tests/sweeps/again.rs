@@ -70,6 +70,21 @@ fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
             place.ctl(&["job", "logs", "next"]).expect(0).stdout.trim(),
             best
         );
+        let second = |values: &str| {
+            let text = format!(
+                "sweep: second\nafter: [s]\ncommand: echo {{s.best.x}}\nspace: {{y: {values}}}"
+            );
+            place.write("second.yaml", text)
+        };
+        let id = run(place, &second("[1]"), 0)["id"].take();
+        place
+            .ctl(&["sweep", "extend", "second", &second("[2]")])
+            .expect(0);
+        let all = run(place, &second("[2, 3]"), 0);
+        assert_eq!(
+            (&all["id"], each(&all, "/point/y")),
+            (&id, json!([1, 2, 3]))
+        );
         let both = place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stdout;
         assert_eq!(both.matches(&best).count(), 4, "{both}");
     }

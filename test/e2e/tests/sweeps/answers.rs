@@ -29,10 +29,7 @@ fn beams_are_ranked_however_they_print_and_what_failed_or_diverged_comes_last() 
         ])
         .expect(0)
         .stdout;
-    assert!(
-        rows.starts_with("index,status,acc,reason\n0,failed,9"),
-        "{rows}"
-    );
+    assert!(rows.starts_with("index,acc,status\n0,9,failed"), "{rows}");
 }
 
 #[test]

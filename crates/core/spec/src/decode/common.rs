@@ -225,7 +225,7 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
     if let Some(c) = table.get("memory") {
         resources.memory = c.parse("a size such as 256Mi, 1G or 4096")?;
         if resources.memory < Bytes::mib(1) {
-            return Err(c.error("too little memory to start anything: expected at least 1Mi"));
+            return Err(c.error("too little memory to start anything: expected at least 1Mi; a number without a unit is bytes"));
         }
     }
     if let Some(c) = table.get("disk") {
@@ -301,6 +301,9 @@ fn after(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
 fn after_one(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a name or id", 4_096)?;
     let name = text.strip_prefix(ANYHOW).unwrap_or(text);
+    if name.starts_with("after") && name.contains(':') {
+        return Err(c.error("expected NAME for afterok:NAME, and any:NAME for afterany:NAME"));
+    }
     name.parse::<Name>()
         .map_err(|why| c.error(why.to_string()))?;
     Ok(text.to_owned())

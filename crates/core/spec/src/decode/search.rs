@@ -39,10 +39,11 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
     }
     let c = said.as_ref().unwrap_or(top);
     if let Some(own) = plan.method.own_parameter() {
+        let is_taken = parameters.has(own);
         parameters.name(own, c)?;
-        if parameters.space.iter().any(|(name, _)| name == own) {
+        if is_taken {
             return Err(c.error(format!(
-                "the search sets {own} itself: take it out of `space`"
+                "the search sets {own} itself: take it out of `space` and `list`"
             )));
         }
     }

@@ -48,6 +48,12 @@ impl Parameters {
         Ok(())
     }
 
+    pub fn has(&self, name: &str) -> bool {
+        self.names
+            .get(&variable(name))
+            .is_some_and(|known| known == name)
+    }
+
     /// Takes the name of a parameter, which may be known.
     pub fn name(&mut self, name: &str, c: &Cursor<'_>) -> Result<(), SpecError> {
         if !is_identifier(&name.replace(['.', '-'], "0"), 128) {
@@ -77,7 +83,7 @@ impl Parameters {
         let mut when = Vec::new();
         for entry in table.entries("a table such as {optimizer: sgd}")? {
             let (c, name) = (table.enter(entry), entry.key.to_string());
-            if self.names.get(&variable(&name)) != Some(&name) {
+            if !self.has(&name) {
                 let near = prism_types::nearest(&name, self.names.values().map(String::as_str));
                 let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
                 return Err(c.error(format!(

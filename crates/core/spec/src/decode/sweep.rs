@@ -171,7 +171,7 @@ fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
     let text = c.text("one of `volumes`, as beams see it", limits::PATH_MAX)?;
     let place = volumes::place(text).map_err(|why| c.error(why))?;
     match spec.volumes.iter().any(|v| v.at == place && !v.read_only) {
-        true => Ok(text.trim_end_matches('/').to_owned()),
+        true => Ok(place),
         false => Err(c.error(format!(
             "{} is none of `volumes` that beams can write in, and what they write elsewhere goes with them: add it there",
             quoted(text)

@@ -10,7 +10,7 @@ use crate::sweep::{Dimension, Search, SweepWork};
 pub enum Keep {
     /// They stay.
     Others,
-    /// There must be none: the result is that of the file.
+    /// The file must have all of the one before it. Those that were added on request stay.
     OnlyItsOwn,
 }
 
@@ -39,12 +39,14 @@ impl JobSpec {
                         .to_owned(),
                 );
             }
-            Method::Random(points) | Method::Bayes(points) => *points = all,
+            Method::Random(_) => {}
+            Method::Bayes(points) => *points = all,
             Method::Hyperband(h) => h.passes = all.div_ceil(h.pass()),
             Method::Population(p) => p.generations = all.div_ceil(p.size.max(1)),
         }
         if plan.method.learns() {
             plan.list(&old.space)?;
+            plan.added += plan.point_count() - old.point_count();
         } else {
             let mut listing = listed(old)?;
             plan.draw(&old.space, all, &mut listing)?;
@@ -86,19 +88,18 @@ impl JobSpec {
         let mut plan = plan_of(new);
         if old.learns() || new.learns() {
             goes_on(old, new, keep)?;
+            plan.added = old.point_count().saturating_sub(new.point_count());
+            if plan.added > 0 {
+                plan.method = plan_of(old).method;
+            }
         } else {
             let (mut listing, theirs) = (listed(old)?, listed(new)?);
             if keep == Keep::OnlyItsOwn
-                && let Some(point) = listing.points.iter().find(|point| !theirs.has(point))
+                && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
                 return Err(format!("the file lacks the point {point}"));
             }
-            for point in theirs.points {
-                listing.add(point)?;
-            }
-            if keep == Keep::OnlyItsOwn && listing.points.len() != new.point_count() as usize {
-                return Err("the file repeats points another number of times".to_owned());
-            }
+            listing.merge(theirs.points)?;
             plan.points = listing.points;
         }
         self.revised(file, plan)
@@ -152,6 +153,16 @@ fn listed(work: &SweepWork) -> Result<Listing, String> {
     Ok(listing)
 }
 
+/// The points that its last file has.
+fn of_its_file(work: &SweepWork) -> Result<Vec<String>, String> {
+    let mut plan = plan_of(work);
+    match plan.list(&work.space) {
+        Ok(()) => Ok(plan.points),
+        // A random search that repeats points.
+        Err(_) => Ok(listed(work)?.points),
+    }
+}
+
 /// Whether a search that learns is the same one, only longer.
 fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let (was, is) = (plan_of(old), plan_of(new));
@@ -166,7 +177,7 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     if !same || was.given != is.given {
         return Err("the file has another search".to_owned());
     }
-    if is.point_count() < was.point_count() {
+    if is.point_count() < was.point_count() - was.added {
         return Err(format!(
             "the file has fewer points than the {} of the sweep",
             was.point_count()

@@ -1,6 +1,6 @@
 //! All points of a search that does not learn, each once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Method, Plan};
 use crate::limits::{LEARNED_MAX, PLANNED_BYTES_MAX, PLANNED_MAX};
@@ -14,7 +14,8 @@ const PATIENCE: u32 = 20_000;
 #[derive(Default)]
 pub(super) struct Listing {
     pub points: Vec<String>,
-    known: BTreeSet<String>,
+    /// How often each is there.
+    known: BTreeMap<String, u32>,
     bytes: usize,
 }
 
@@ -28,13 +29,25 @@ impl Listing {
                 PLANNED_BYTES_MAX >> 20
             ));
         }
-        self.known.insert(identity(&point));
+        *self.known.entry(identity(&point)).or_default() += 1;
         self.points.push(point);
         Ok(())
     }
 
     pub fn has(&self, point: &str) -> bool {
-        self.known.contains(&identity(point))
+        self.known.contains_key(&identity(point))
+    }
+
+    /// Adds what it lacks of these; one that they have twice is to be there twice.
+    pub fn merge(&mut self, points: Vec<String>) -> Result<(), String> {
+        let mut unmatched = self.known.clone();
+        for point in points {
+            match unmatched.get_mut(&identity(&point)) {
+                Some(left @ 1..) => *left -= 1,
+                _ => self.push(point)?,
+            }
+        }
+        Ok(())
     }
 
     /// Adds a point unless it is there; whether it was new.

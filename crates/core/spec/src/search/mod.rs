@@ -33,6 +33,8 @@ pub struct Plan {
     pub parameters: Vec<String>,
     /// How often the sweep was extended.
     pub revision: u32,
+    /// Of a search that learns, the points that it has got beyond those of its file.
+    pub added: u32,
     /// The aggregate's task, once beams were added after it.
     pub aggregate_at: Option<u32>,
 }

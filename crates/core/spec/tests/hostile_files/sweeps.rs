@@ -18,7 +18,7 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
         &["space", "a table of parameters", "found a list"],
     ),
     ("space: {1x: [1]}", &["space.1x", "cannot name a parameter"]),
-    ("space: {a-b: [1]}", &["cannot name a parameter"]),
+    ("space: {a+b: [1]}", &["cannot name a parameter"]),
     (
         "space: {lr: [1], LR: [2]}",
         &["space.LR", "differs from lr only by case"],
@@ -47,7 +47,7 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ("space: {x: [{a: 1}]}", &["space.x[0]", "found a table"]),
     ("space: {x: [.nan]}", &["space.x[0]", "finite number"]),
     (
-        "space: {x: [99999999999999999999]}",
+        "space: {x: [-99999999999999999999]}",
         &["space.x[0]", "64 bits"],
     ),
     (

@@ -102,6 +102,14 @@ pub(super) fn filled(
     }))
 }
 
+impl State {
+    /// A spec with what is best now of the sweeps that it runs after, if it wants any and there is.
+    pub fn with_best(&self, spec: &JobSpec) -> Option<Arc<JobSpec>> {
+        let mut unused = Draft::new(self, prism_types::TimeMs(0));
+        filled(&mut unused, spec, JobId::default()).ok()?
+    }
+}
+
 /// Does so for a job that this decision lets go.
 pub(super) fn when_released(d: &mut Draft<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };

@@ -69,6 +69,12 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Its record, without touching the job.
+    pub fn record(&self, id: JobId) -> Option<&crate::JobRecord> {
+        let drafted = self.jobs.get(&id).map(JobDraft::record);
+        drafted.or_else(|| self.state.jobs.get(&id).map(Job::record))
+    }
+
     /// The job in the state.
     pub fn known_job(&self, id: JobId) -> Result<&'a Job, Rejection> {
         let job = self.state.jobs.get(&id);

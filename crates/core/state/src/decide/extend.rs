@@ -14,11 +14,11 @@ use crate::{Change, Job, Reply, Subject, Submission};
 pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<Reply, Rejection> {
     let id = to.id;
     let known = d.known_job(id)?;
-    check(known, &to.spec, retry)?;
+    check(known, &to.spec)?;
     submit::check_spec(d.state, to)?;
-    if known.record.cancel.is_some() && !to.spec.best_refs().is_empty() {
+    if known.record.cancel == Some(Reason::DependencyFailed) {
         let why = format!("{id} has not run yet; retry it first");
-        return Err(Rejection::new(Reason::WrongState, why));
+        return Err(Rejection::new(Reason::DependencyFailed, why));
     }
     let waiting_for = job::still_waiting(d, known)?;
     submit::keep_blobs(d, to);
@@ -35,10 +35,7 @@ pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<
         });
     }
     let mut draft = JobDraft::new(&grown);
-    let again = match retry {
-        true => draft.tasks_in(&[TaskState::Failed, TaskState::Cancelled]),
-        false => Vec::new(),
-    };
+    let again = again(&draft, &known.spec, retry)?;
     job::reopen(&mut draft, &again, d.now);
     if known.record.state.is_final() {
         draft.record_mut().waiting_for = waiting_for;
@@ -52,7 +49,7 @@ pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<
     Ok(Reply::Ok)
 }
 
-fn check(known: &Job, new: &JobSpec, retry: bool) -> Result<(), Rejection> {
+fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
     let (id, old) = (known.id(), &*known.spec);
     if new.revision() != old.revision() + 1 || new.task_count() < known.record.tasks {
         let why = format!("{id} was extended by somebody else meanwhile; nothing was changed");
@@ -66,19 +63,35 @@ fn check(known: &Job, new: &JobSpec, retry: bool) -> Result<(), Rejection> {
         );
         return Err(Rejection::new(Reason::WrongState, why));
     }
+    Ok(())
+}
+
+/// Which of the tasks that it had run again.
+fn again(draft: &JobDraft<'_>, old: &JobSpec, retry: bool) -> Result<Vec<u32>, Rejection> {
+    let new = &*draft.job.spec;
     let aggregate = |spec: &JobSpec| {
         (
             spec.sweep().map(|s| s.aggregate.clone()),
             spec.aggregate_resources,
         )
     };
-    let lacks = known.counts.of(TaskState::Completed) < known.record.tasks;
-    if new.task_count() == known.record.tasks
-        && aggregate(old) == aggregate(new)
-        && !(retry && lacks)
-    {
+    let beams = |spec: &JobSpec| spec.sweep().map(|s| s.beam_count());
+    let (has_more, sums_anew) = (beams(new) > beams(old), aggregate(old) != aggregate(new));
+    let is_mended = sums_anew || draft.counts.of(TaskState::Failed) > 0;
+    let again = match retry {
+        true => job::incomplete(draft, has_more || new.budget != old.budget || !is_mended),
+        // New stages go on from those that were left out.
+        false
+            if has_more && new.sweep().is_some_and(|s| s.has_stages())
+                || new.budget != old.budget =>
+        {
+            draft.tasks_in(&[TaskState::Cancelled])
+        }
+        false => Vec::new(),
+    };
+    if again.is_empty() && !has_more && !sums_anew && draft.record().state.is_final() {
         let why = format!("{} has all these points already", old.name);
         return Err(Rejection::new(Reason::Conflict, why));
     }
-    Ok(())
+    Ok(again)
 }

@@ -56,6 +56,10 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
         (Some(why), None) => {
             if let Some(job) = d.job(id) {
                 job.leave_rungs(index);
+                if job.beam(index).is_some() {
+                    // What an attempt printed before it failed is never a result.
+                    job.beam_mut(index).line = "".into();
+                }
                 if why == Reason::Timeout {
                     objective::note_time(job);
                 }

@@ -1,9 +1,9 @@
 //! A sweep that is good enough: its beams end now, with what they have reached, and its aggregate runs over that.
 
-use prism_types::{JobId, Reason, Rejection, TaskState};
+use prism_types::{JobId, NodeNo, Reason, Rejection, TaskState};
 
 use super::draft::Draft;
-use super::settle;
+use super::{settle, task};
 use crate::job::aggregate_of;
 use crate::{Finish, Reply, Subject};
 
@@ -40,6 +40,12 @@ fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
     let mut placed = job.tasks_in(&[TaskState::Assigned, TaskState::Running]);
     waiting.retain(is_beam);
     placed.retain(is_beam);
+    // These were interrupted after they had reached something.
+    let has_line = |index: &mut u32| job.beam(*index).is_some_and(|beam| !beam.line.is_empty());
+    let reached = waiting.extract_if(.., has_line);
+    let reached: Vec<_> = reached
+        .filter_map(|index| Some((index, job.cell(index)?)))
+        .collect();
     for index in &waiting {
         if let Some(cell) = job.cell(*index) {
             let cell = cell.ended(TaskState::Cancelled, Some(Reason::Cancelled));
@@ -58,6 +64,10 @@ fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
         true => message.clone(),
         false => format!("{message}; {}", record.message),
     };
+    for (index, cell) in reached {
+        let record = task::without_report(index, cell, NodeNo(0), d.now, "it was interrupted");
+        task::stopped_early(d, id, cell, record);
+    }
     settle::stop(d, id, placed, Reason::EarlyStopped);
     d.event("sweep.finishing", Subject::Job(id), None, message);
 }

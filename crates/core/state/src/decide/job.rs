@@ -101,7 +101,8 @@ pub(super) fn retry(
     let Some(job) = d.job(id) else {
         return Ok(Reply::Retried { tasks: 0 });
     };
-    let mut again = job.tasks_in(&[TaskState::Failed, TaskState::Cancelled]);
+    let has_failures = known.counts.of(TaskState::Failed) > 0;
+    let mut again = incomplete(job, only.is_some() || !has_failures);
     let which = match only {
         None => "has no failed or cancelled task to retry",
         Some(only) => {
@@ -121,6 +122,15 @@ pub(super) fn retry(
     let message = format!("{tasks} tasks run again");
     d.event("job.retried", Subject::Job(id), None, message);
     Ok(Reply::Retried { tasks })
+}
+
+/// Its failed and cancelled tasks; those that were left out when a sweep finished early only if these are `wanted`.
+pub(super) fn incomplete(job: &JobDraft<'_>, wanted: bool) -> Vec<u32> {
+    let was_meant = job.job.finish() != Finish::No && job.record().cancel.is_none();
+    match was_meant && !wanted {
+        true => job.tasks_in(&[TaskState::Failed]),
+        false => job.tasks_in(&[TaskState::Failed, TaskState::Cancelled]),
+    }
 }
 
 /// Lets a job go on, with these tasks once more.

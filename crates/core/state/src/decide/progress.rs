@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::{Direction, Halving};
+use prism_spec::{Direction, IsolationSpec, JobSpec};
 use prism_types::{JobId, NodeId, Reason, TaskRef};
 
 use super::draft::Draft;
@@ -61,6 +61,8 @@ fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
         old.rungs.fill(value);
     }
     let new = BeamRecord {
+        resumed: old.resumed
+            || old.step > 0 && old.attempt != m.task.attempt && can_save(&job.job.spec),
         attempt: m.task.attempt,
         step: m.step,
         value,
@@ -69,6 +71,11 @@ fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
     };
     job.beams.insert(index, new);
     true
+}
+
+/// Whether an attempt can leave anything for the next.
+fn can_save(spec: &JobSpec) -> bool {
+    spec.isolation == IsolationSpec::None || spec.volumes.iter().any(|v| !v.read_only)
 }
 
 /// Moves a beam onto the rungs that its last metric reaches; true if the rule now gives it up.
@@ -86,8 +93,23 @@ fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
         if u64::from(beam.step) < rung_step(halving, rung) {
             break;
         }
-        let (rank, all) = climb(job, halving, rung_at(rule, index, rung), beam.value, index);
-        beam.rungs.push(beam.value);
+        let standing = job.rung(rung_at(rule, index, rung));
+        let is_better =
+            |(other, _): &(f64, u32)| compare(halving.direction, *other, beam.value).is_lt();
+        let (rank, all) = (standing.partition_point(is_better), standing.len() + 1);
+        // One that is further than it says would have better ones stopped.
+        let value = if beam.resumed {
+            f64::INFINITY
+        } else {
+            beam.value
+        };
+        if let (true, Err(at)) = (
+            value.is_finite(),
+            place(standing, halving.direction, value, index),
+        ) {
+            standing.insert(at, (value, index));
+        }
+        beam.rungs.push(value);
         if rung >= rule.bracket(index) && gives_up(halving, rank, all) {
             beam.stopped = true;
             break;
@@ -96,17 +118,4 @@ fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
     let stop = beam.stopped;
     job.beams.insert(index, beam);
     stop
-}
-
-/// Puts a beam on a rung; how many are better there, and how many are there now.
-fn climb(job: &mut JobDraft<'_>, h: &Halving, rung: u32, value: f64, index: u32) -> (usize, usize) {
-    let standing = job.rung(rung);
-    if value.is_infinite() {
-        return (standing.len(), standing.len() + 1);
-    }
-    if let Err(at) = place(standing, h.direction, value, index) {
-        standing.insert(at, (value, index));
-    }
-    let is_better = |(other, _): &(f64, u32)| compare(h.direction, *other, value).is_lt();
-    (standing.partition_point(is_better), standing.len())
 }

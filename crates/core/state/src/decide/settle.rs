@@ -145,14 +145,31 @@ fn release(d: &mut Draft<'_>, id: JobId, state: JobState) -> Vec<JobId> {
         if job.record().state.is_final() || job.record().cancel.is_some() {
             continue;
         }
-        let needs_it = job.record().after.contains(&id);
+        let needs_it = job.record().after.binary_search(&id).is_ok();
         if state == JobState::Completed || !needs_it {
-            job.record_mut().waiting_for.remove(&id);
+            stop_waiting(d, *dependent, id);
         } else {
             cancel(d, *dependent, Reason::DependencyFailed, message.clone());
         }
     }
     waiting
+}
+
+/// A job that waits for more than so many is written anew only when the last of them is over: its record names them all.
+const TOLD_OF_EACH: usize = 256;
+
+fn stop_waiting(d: &mut Draft<'_>, id: JobId, over: JobId) {
+    let Some(record) = d.record(id) else { return };
+    let is_one_of_many = record.waiting_for.len() > TOLD_OF_EACH;
+    let lives = |other: &JobId| d.record(*other).is_some_and(|r| !r.state.is_final());
+    if is_one_of_many && record.waiting_for.iter().rev().any(lives) {
+        return;
+    }
+    if let Some(job) = d.job(id) {
+        job.record_mut()
+            .waiting_for
+            .retain(|other| !is_one_of_many && *other != over);
+    }
 }
 
 /// Cancels a job: what waits is over at once, what is placed is stopped and over when its node says so.

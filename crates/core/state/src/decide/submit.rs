@@ -14,7 +14,9 @@ use crate::{Change, Job, JobRecord, Reply, State, Subject, Submission};
 /// Most jobs that are not over.
 const UNFINISHED_MAX: u32 = 100_000;
 /// Most jobs that one job can wait for.
-const AFTER_MAX: usize = 1_024;
+const AFTER_MAX: usize = UNFINISHED_MAX as usize;
+/// Of those that run once at a time each waits for so many before it, which wait for the others.
+const EARLIER_MAX: usize = 1_024;
 
 pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejection> {
     check(d.state, s)?;
@@ -80,7 +82,7 @@ pub(super) fn earlier<'a>(state: &'a State, spec: &'a JobSpec) -> impl Iterator<
     let named = spec
         .single_instance
         .then(|| state.jobs_named(&spec.namespace, &spec.name));
-    let living = named.into_iter().flatten().rev().take(AFTER_MAX);
+    let living = named.into_iter().flatten().rev().take(EARLIER_MAX);
     let living = living.filter(|job| job.spec.single_instance && !job.record.state.is_final());
     living.map(Job::id)
 }

@@ -193,12 +193,13 @@ pub(super) fn end(
 
 /// Ends a beam with what it has reached. One that had reached nothing when its sweep finished is as one that was not begun.
 pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record: ResultRecord) {
-    let beam = d.job(id).and_then(|job| job.beam(record.index));
-    let line = beam
-        .filter(|beam| beam.attempt == cell.attempt)
-        .map(|beam| beam.line.clone());
-    record.result = record.result.or(line);
-    let (state, reason) = match record.result {
+    let Some(job) = d.job(id) else { return };
+    let line = job.beam(record.index).map(|beam| beam.line.clone());
+    record.result = record.result.or(line.filter(|line| !line.is_empty()));
+    // Others go on from its checkpoint, which it may write only at its end.
+    let spec = &job.job.spec;
+    let is_half = spec.checkpoints.is_some() && spec.sweep().is_some_and(|s| s.has_stages());
+    let (state, reason) = match record.result.as_ref().filter(|_| !is_half) {
         Some(_) => (TaskState::Completed, Reason::EarlyStopped),
         None => (TaskState::Cancelled, Reason::Cancelled),
     };
@@ -249,7 +250,13 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
 }
 
 /// The record of a task whose node never reported.
-fn without_report(index: u32, cell: Cell, no: NodeNo, now: TimeMs, why: &str) -> ResultRecord {
+pub(super) fn without_report(
+    index: u32,
+    cell: Cell,
+    no: NodeNo,
+    now: TimeMs,
+    why: &str,
+) -> ResultRecord {
     ResultRecord {
         index,
         attempt: cell.attempt,

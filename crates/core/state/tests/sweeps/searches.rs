@@ -13,6 +13,15 @@ fn search(more: &str) -> JobSpec {
     ))
 }
 
+fn with_volumes() -> World {
+    let mut w = World::new(0, 0);
+    w.ok(Command::RegisterNode(Registration {
+        allow_plain: true,
+        ..registration(0, 2)
+    }));
+    w
+}
+
 fn point(w: &World, job: JobId, index: u32) -> Value {
     let job = w.job(job);
     let row = job.spec().sweep().unwrap().row(index, job.chosen(index));
@@ -176,7 +185,10 @@ fn the_next_job_gets_the_best_or_does_not_run() {
             .message
             .contains("has no parameter y")
     );
-    let (before, lacking) = (w.submit(2, next("x")), w.submit(3, next("result.model")));
+    let (before, lacking) = (
+        w.submit(2, next("x")),
+        w.submit(3, next("result.val/loss@5")),
+    );
     run(&mut w, job);
     for id in [before, w.submit(4, next("x"))] {
         assert_eq!(
@@ -200,4 +212,78 @@ fn a_parameter_is_searched_only_where_its_condition_holds() {
         "x --opt.name=adam",
     ];
     assert_eq!(lines.collect::<Vec<_>>(), wanted);
+}
+
+#[test]
+fn a_beam_that_goes_on_from_its_checkpoint_has_no_other_stopped() {
+    let mut w = with_volumes();
+    let job = w.submit(
+        1,
+        search(
+            "space: {x: [1, 2]}\nearly_stop: {halving: {rounds: 1}}\nretries: 1\nvolumes: [/saved]",
+        ),
+    );
+    w.place(job, 0, [0, 1]);
+    report(&mut w, job, 0, 1, 0.9);
+    w.finish(job, 0, 0, ended_by(StopCause::OutOfMemory));
+    w.pass(60_000);
+    assert_eq!(w.place(job, 0, [0]), 1);
+    report(&mut w, job, 0, 1, 0.1);
+    report(&mut w, job, 1, 1, 0.5);
+    assert_eq!(stopped(&w), [0; 0]);
+    w.check();
+}
+
+#[test]
+fn a_generation_that_was_cut_off_is_neither_best_nor_gone_on_from() {
+    let mut w = with_volumes();
+    let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 1}}\nvolumes: [/saved]\ncheckpoints: saved"));
+    w.place(job, 0, [0, 1]);
+    w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
+    w.ok(Command::FinishSweep { id: job });
+    let results = vec![result(
+        w.task_ref(job, 1),
+        ended_by(StopCause::Requested),
+        Some(r#"{"loss": 0.1}"#),
+    )];
+    w.ok(Command::Finished {
+        node: node_id(0),
+        results,
+    });
+    assert_eq!(w.job(job).best().unwrap().index, 0);
+    extend(&mut w, job, |spec| spec.with_more(1));
+    assert_eq!(run(&mut w, job), [vec![1], vec![2, 3]]);
+}
+
+#[test]
+fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended() {
+    for method in ["random", "bayes"] {
+        let mut w = World::new(1, 1);
+        let with = |sum: &str| {
+            search(&format!(
+                "space: {{x: {{uniform: [0, 1]}}}}\nsearch: {{{method}: 2}}\naggregate: {sum}"
+            ))
+        };
+        let job = w.submit(1, with("smu"));
+        extend(&mut w, job, |spec| spec.with_more(2));
+        w.place(job, 0, [0]);
+        w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
+        w.ok(Command::FinishSweep { id: job });
+        w.place(job, 0, [2]);
+        w.finish(job, 0, 2, ended_by(StopCause::OutOfMemory));
+        let spec = w
+            .job(job)
+            .spec()
+            .extended(&with("sum"), Keep::OnlyItsOwn)
+            .unwrap()
+            .into();
+        let to = Submission {
+            id: job,
+            spec,
+            blobs: Vec::new(),
+            seed: 0,
+        };
+        w.ok(Command::ExtendSweep { to, retry: true });
+        assert_eq!(run(&mut w, job), [[2]]);
+    }
 }

@@ -16,6 +16,11 @@ pub(super) fn told<'a>(said: Lines<'a, '_>) -> Option<&'a str> {
         .or_else(|| python(lines))
         .or_else(|| panic(lines))
         .or_else(|| last(lines, |line| line.starts_with("panic: ")))
+        .or_else(|| {
+            last(lines, |line| {
+                line.starts_with("# There is insufficient memory")
+            })
+        })
         .or_else(|| r(lines))
         .or_else(|| compiler(lines))
         .or_else(|| {

@@ -13,6 +13,8 @@ use prism_sys::process;
 use super::claim::{self, Claim};
 use super::{Driver, Group, Outcome, base, wanted};
 
+const HAND_DOWN: &str = "hand the controller down: for accounts `sudo systemctl edit user@.service`, with Delegate=yes beneath [Service]";
+
 /// Order of a group's open files.
 const DIRECTORY: usize = 0;
 const JOIN: usize = 1;
@@ -296,8 +298,8 @@ impl Driver for V2 {
             .map(|c| {
                 let lost = match *c {
                     "cpuset" => super::NO_SETS.to_owned(),
-                    "cpu" => "no limit on processor time; hand the controller down".to_owned(),
-                    c => format!("runs with a limit of {c} are refused; hand the controller down"),
+                    "cpu" => format!("no limit on processor time; {HAND_DOWN}"),
+                    c => format!("runs with a limit of {c} are refused; {HAND_DOWN}"),
                 };
                 super::capability(c, &self.parent, self.has(c), &lost)
             })

@@ -261,7 +261,13 @@ impl Supervisor {
             // A shell that outlives a program without room for its files ends well, with half of them.
             report.cause = StopCause::OutOfMemory;
         }
-        limits::name_them(&mut report, run, outcome, (memory, files));
+        limits::name_them(
+            &mut report,
+            run,
+            outcome,
+            (memory, files),
+            self.driver.is_some(),
+        );
         report
     }
 

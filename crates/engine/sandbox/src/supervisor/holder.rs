@@ -39,6 +39,21 @@ pub fn still_runs(dir: &Path) -> bool {
     File::open(dir.join(LOCK)).is_ok_and(|lock| busy(&lock).is_some())
 }
 
+/// The service of systemd that the supervisor of this directory is in together with this process, and so ends with.
+pub fn shared_service(dir: &Path) -> Option<String> {
+    let (pid, ..) = signed(&File::open(dir.join(LOCK)).ok()?)?;
+    let service = |pid: u32| {
+        let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+        let path = groups
+            .lines()
+            .find_map(|line| line.strip_prefix("0::/system.slice/"))?;
+        path.split('/')
+            .find(|part| part.ends_with(".service"))
+            .map(str::to_owned)
+    };
+    service(pid).filter(|unit| Some(unit) == service(std::process::id()).as_ref())
+}
+
 /// Who signed the lock last, if it lives and runs something, and for which directory.
 fn busy(lock: &File) -> Option<(u32, PathBuf)> {
     let (pid, since, dir) = signed(lock)?;

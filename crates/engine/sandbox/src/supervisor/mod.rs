@@ -41,7 +41,7 @@ mod waiting;
 
 pub(crate) use bootstrap::COMMAND;
 pub(crate) use disk::{BEYOND, files};
-pub use holder::{moved_from, still_runs};
+pub use holder::{moved_from, shared_service, still_runs};
 
 use std::ffi::OsString;
 use std::io::Write;

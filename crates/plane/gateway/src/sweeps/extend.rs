@@ -29,7 +29,14 @@ pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         Some(_) => (None, Vec::new()),
         None => {
             let sent = submit::read(WireKind::Sweep, ask.body.clone()).await?;
-            (Some(sent.spec), sent.blobs.into_iter().collect())
+            // The sweep has the best of those before it put in, once it has begun.
+            let filled = app.control.read(|s| {
+                s.job(id)
+                    .filter(|job| job.record().waiting_for.is_empty())
+                    .and_then(|_| s.with_best(&sent.spec))
+            });
+            let spec = filled.await.unwrap_or_else(|| Arc::new(sent.spec));
+            (Some(spec), sent.blobs.into_iter().collect())
         }
     };
     let old = app

@@ -51,14 +51,19 @@ fn look(dir: &Path) -> Vec<Capability> {
     let writable =
         std::fs::metadata(server).is_ok_and(|m| m.uid() == rustix::process::geteuid().as_raw());
     if writable && device(server) != device(dir) {
-        let on_disk = prism_sandbox::probe(server)
+        let there = prism_sandbox::probe(server)
             .into_iter()
-            .filter(|c| c.name == ON_DISK);
-        let at = all
-            .iter()
-            .position(|c| c.name == ON_DISK)
-            .map_or(all.len(), |i| i + 1);
-        all.splice(at..at, on_disk);
+            .find(|c| c.name == ON_DISK);
+        let at = all.iter().position(|c| c.name == ON_DISK);
+        match (there, at) {
+            (Some(there), Some(at)) if there.works && !all[at].works => {
+                all[at].name = "run-on-disk".to_owned();
+                all[at].lost = "without a server, `prismctl run` has no sandboxes with `resources.disk`; XDG_STATE_HOME names another place for it".to_owned();
+                all.insert(at, there);
+            }
+            (Some(there), at) => all.insert(at.map_or(all.len(), |at| at + 1), there),
+            (None, _) => {}
+        }
     }
     all
 }

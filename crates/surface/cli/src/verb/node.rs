@@ -151,6 +151,7 @@ async fn drain(
             out.note(&format!(
                 "node {node} is empty and takes nothing new; take it away, or undo it with: prismctl node uncordon {node}"
             ));
+            out.note("what its tasks printed goes with it; keep that with: prismctl job logs JOB --out DIR");
             return Ok(());
         }
         if detach {

@@ -47,7 +47,7 @@ pub struct LogsArgs {
     stderr: bool,
     /// Go on until it ends, through all its attempts
     #[arg(short, long)]
-    follow: bool,
+    pub(super) follow: bool,
 }
 
 /// Times that a broken stream is taken up again without anything new in between.

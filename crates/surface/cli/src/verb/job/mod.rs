@@ -22,8 +22,7 @@ use crate::several;
 
 pub(crate) use logs::{copy, follow_output};
 pub use results::{compact, csv, parsed, table as task_table};
-pub use submit::send;
-pub use submit::warn;
+pub use submit::{never, send, warn};
 pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 pub use what::WhatArgs;
 
@@ -79,6 +78,16 @@ pub enum JobCommand {
 }
 
 impl JobCommand {
+    /// Whether it can be done while nothing of the job runs.
+    pub fn needs_no_run(&self) -> bool {
+        match self {
+            Self::Get { .. } => true,
+            Self::Results(args) => !args.follow,
+            Self::Logs(args) => !args.follow,
+            _ => false,
+        }
+    }
+
     /// Takes `--timeout` for what people mean by it here.
     pub fn limit(&mut self, limit: Millis, out: &Out) {
         match self {

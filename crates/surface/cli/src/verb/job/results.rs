@@ -28,7 +28,7 @@ pub struct ResultsArgs {
     state: Option<String>,
     /// Go on until the job is over
     #[arg(short, long)]
-    follow: bool,
+    pub(super) follow: bool,
 }
 
 /// Rows of a table that are fitted together; a longer list is printed in such parts, so that it needs no memory.
@@ -85,7 +85,10 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     }
     match out.format {
         Format::Json => out.print(if first { "[]\n" } else { "\n]\n" })?,
-        Format::Table if first => out.note("there are no results"),
+        Format::Table if first => match unfinished(&args.job, server).await {
+            Some(why) => out.note(&format!("there are no results yet: {why}")),
+            None => out.note("there are no results"),
+        },
         Format::Table if !part.is_empty() => {
             let shown = table(&part);
             out.table(&if headed {
@@ -97,6 +100,14 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
         _ => {}
     }
     Ok(Exit::Ok)
+}
+
+/// How a job stands that is not over.
+async fn unfinished(job: &str, server: &Server) -> Option<String> {
+    let view = server.client().jobs().get(job).await.ok();
+    let id = view.filter(|view| !view.status.is_final())?.id.to_string();
+    let ask = prism_client::Ask::new(prism_api::Op::Explain).at(id);
+    Some(server.ask(ask).await.ok()?["summary"].as_str()?.to_owned())
 }
 
 /// Columns that every job has, whatever became of its tasks; those of results, points and names come after them.

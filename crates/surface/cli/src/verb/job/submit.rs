@@ -91,26 +91,39 @@ pub async fn send(
 
 /// Says so at once where no machine that is there now can ever run it.
 pub async fn warn(id: &str, server: &Server, out: &Out) {
-    const NEVER: &[&str] = &["lacks ", "has only ", "does not allow ", "can make no "];
-    let answer = server.ask(Ask::new(Op::Explain).at(id)).await;
-    let Ok(Ok(explained)) = answer.map(|answer| typed::<ExplainView>(&answer)) else {
-        return;
-    };
-    let never = |node: &CandidateView| {
-        let why = node.reason.as_deref().unwrap_or_default();
-        !node.fits && NEVER.iter().any(|begins| why.starts_with(begins))
-    };
-    let nodes = &explained.candidates;
-    if explained.status == "QUEUED" && !nodes.is_empty() && nodes.iter().all(never) {
-        let load = match explained.summary.contains("lacks the image") {
-            true => "; give the image to a machine: prismctl image load FILE",
-            false => "",
-        };
-        out.note(&format!(
-            "no machine that is there can run it, so it waits for another: {}{load}",
-            explained.summary
-        ));
+    if let Some(why) = never(id, server).await {
+        out.note(&why);
     }
+}
+
+/// That sentence for a job or sandbox, if it is so.
+pub async fn never(id: &str, server: &Server) -> Option<String> {
+    const NEVER: &[&str] = &["lacks ", "has only ", "does not allow ", "can make no "];
+    let answer = server.ask(Ask::new(Op::Explain).at(id)).await.ok()?;
+    let explained = typed::<ExplainView>(&answer).ok()?;
+    let never = |node: &CandidateView| {
+        let why = node.reason.as_deref().filter(|_| !node.fits)?;
+        NEVER
+            .iter()
+            .any(|begins| why.starts_with(begins))
+            .then(|| format!("{} {why}", node.node))
+    };
+    let mut reasons: Vec<String> = explained
+        .candidates
+        .iter()
+        .map(never)
+        .collect::<Option<_>>()?;
+    reasons.truncate(3);
+    if reasons.iter().any(|why| why.contains("lacks the image")) {
+        reasons.push("give the image to a machine: prismctl image load FILE".to_owned());
+    }
+    let waits = matches!(&*explained.status, "QUEUED" | "PENDING") && !reasons.is_empty();
+    waits.then(|| {
+        format!(
+            "no machine that is there can run it, so it waits for another: {}",
+            reasons.join("; ")
+        )
+    })
 }
 
 /// Prints the id; or waits and prints what came of it, knowing where it is from.

@@ -88,10 +88,19 @@ impl WhatArgs {
                 out.note("the list is empty; nothing was submitted");
                 return Ok(None);
             }
+            Err(e) if e.message().contains(prism_spec::NO_LINES) => {
+                return Err(e.next("with --allow-empty that is no mistake"));
+            }
+            Err(e) if e.message().contains("/dev/stdin") => {
+                return Err(e.next("a list comes from standard input with: --map - -- COMMAND"));
+            }
             read => read?,
         };
         self.lay_over(&mut submission.spec)?;
         self.note_doubts(&submission.spec, out);
+        crate::habits::doubts(&submission)
+            .iter()
+            .for_each(|doubt| out.note(doubt));
         Ok(Some(submission))
     }
 
@@ -301,7 +310,11 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
     let bytes = read.map_err(|e| fail(e.to_string()))?;
     let text = String::from_utf8(bytes).map_err(|_| fail("it is not UTF-8".to_owned()))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    let lines: Vec<String> = text.lines().map(str::to_owned).collect();
+    let lines: Vec<String> = match text.ends_with('\0') {
+        // As `find -print0` writes it.
+        true => text.split_terminator('\0').map(str::to_owned).collect(),
+        false => text.lines().map(str::to_owned).collect(),
+    };
     // `echo "$list"` prints an empty line for an empty list.
     match lines.iter().all(|line| line.trim().is_empty()) {
         true => Err(fail(prism_spec::NO_LINES.to_owned())),

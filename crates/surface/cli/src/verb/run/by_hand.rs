@@ -33,7 +33,8 @@ pub fn is_so(work: &Work, origin: &Origin, out: &Out) -> bool {
 pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
     let (server, out) = (drive.server, drive.out);
     let (mut screen, mut errors) = (Screen::default(), Screen::default());
-    let mut kept = match drive.submission.spec.retries > 0 && !out.terminal {
+    let may_repeat = drive.submission.spec.retries > 0 || drive.is_resumed.get();
+    let mut kept = match may_repeat && !out.terminal {
         true => Some(unnamed_file()?),
         false => None,
     };

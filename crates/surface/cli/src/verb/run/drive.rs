@@ -1,5 +1,6 @@
 //! Starts a run or finds the one to go on with, and waits for its end.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use prism_api::{JobView, Op};
@@ -19,7 +20,6 @@ use crate::verb::job::{self, Follow, RUN_LABEL as LABEL};
 const RUNS_MAX: u32 = 10_000;
 
 /// A run on a server, which may be the embedded one.
-#[derive(Clone, Copy)]
 pub struct Drive<'a> {
     /// Where.
     pub server: &'a Server,
@@ -33,6 +33,8 @@ pub struct Drive<'a> {
     pub out: &'a Out,
     /// Shortest time between two looks.
     pub often: Duration,
+    /// Whether [`Drive::start`] went on with one that was not over.
+    pub is_resumed: Cell<bool>,
     /// Whether a run's result was not shown yet to whoever began it here.
     pub unseen: &'a dyn Fn(&str) -> bool,
 }
@@ -60,6 +62,7 @@ impl Drive<'_> {
         let unfinished = runs.iter().filter(|r| !r.status.is_final());
         if !new {
             if let Some(run) = unfinished.max_by_key(|r| r.id) {
+                self.is_resumed.set(true);
                 let done = human::count(run.counts.done());
                 self.out.note(&format!(
                     "going on with {} {}: {done} of {} are done",
@@ -114,14 +117,7 @@ impl Drive<'_> {
         let id = sweep.id.to_string();
         if alone && !sweep.status.is_final() {
             // It was interrupted, and has just begun its beams again as the earlier file said.
-            match self.server.ask(Ask::new(Op::JobCancel).at(&*id)).await {
-                Err(e) if e.reason() != Some(Reason::WrongState) => return Err(e),
-                _ => {
-                    Follow::unseen()
-                        .until_over(self.server, &id, self.often)
-                        .await?
-                }
-            };
+            self.cancel(&id).await?;
         }
         let ask = Ask::new(Op::SweepExtend).at(id).query("exact", true);
         let ask = ask.query("namespace", &self.submission.spec.namespace);
@@ -147,6 +143,20 @@ impl Drive<'_> {
         }
     }
 
+    /// Ends a run, and waits until it is over.
+    ///
+    /// # Errors
+    /// What the server says.
+    pub async fn cancel(&self, id: &str) -> Result<(), Failure> {
+        match self.server.ask(Ask::new(Op::JobCancel).at(id)).await {
+            Err(e) if e.reason() != Some(Reason::WrongState) => Err(e),
+            _ => Follow::unseen()
+                .until_over(self.server, id, self.often)
+                .await
+                .map(drop),
+        }
+    }
+
     fn labelled(&self) -> Submission {
         let mut submission = self.submission.clone();
         let labels = &mut submission.spec.labels;
@@ -167,14 +177,26 @@ impl Drive<'_> {
             }
             return Ok(unseen);
         }
+        // It has nothing to keep, and what it printed then must not be printed again.
+        if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
+            return Ok(false);
+        }
+        if let Some(sweep) = self.changed_since(last).await {
+            self.out.note(&format!(
+                "starting anew: {sweep} has run since, and may have another best"
+            ));
+            return Ok(false);
+        }
         let again = last.counts.total - last.counts.completed;
         let answer = self.server.ask(Ask::new(Op::JobRetry).at(&*id)).await;
         match answer {
-            Ok(_) => {
+            Ok(retried) => {
+                // Beams that were left out on purpose stay so.
+                let left_out = retried["counts"]["cancelled"].as_u64().unwrap_or(0);
                 self.out.note(&format!(
                     "running again what did not complete in {} {id}: {} of {}; --new starts anew",
                     self.noun(),
-                    human::count(again),
+                    human::count(again.saturating_sub(left_out)),
                     human::count(last.counts.total)
                 ));
                 Ok(true)
@@ -183,6 +205,25 @@ impl Drive<'_> {
             Err(e) if e.reason().is_some() => Ok(false),
             Err(e) => Err(e),
         }
+    }
+
+    /// A sweep whose best the file wants, and that was not over yet when a run of the file began.
+    async fn changed_since(&self, run: &JobView) -> Option<String> {
+        for of in self.submission.spec.best_refs() {
+            let ask = Ask::new(Op::JobGet)
+                .at(&*of.sweep)
+                .query("namespace", &run.namespace);
+            let sweep = self
+                .server
+                .ask(ask)
+                .await
+                .and_then(|answer| typed::<JobView>(&answer));
+            let began = run.started.unwrap_or(run.created);
+            if sweep.is_ok_and(|sweep| sweep.finished.is_none_or(|end| end > began)) {
+                return Some(of.sweep);
+            }
+        }
+        None
     }
 
     /// Starts one after the `last`. Sent twice, it is the same one.
@@ -217,7 +258,12 @@ impl Drive<'_> {
     /// What the server says.
     pub async fn until_over(&self, id: &str) -> Result<bool, Failure> {
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
-            return by_hand::until_over(self, id).await;
+            let over = by_hand::until_over(self, id).await;
+            if over.as_ref().is_err_and(Failure::is_quiet) {
+                // Its reader is gone, which ends it as it would by hand.
+                self.cancel(id).await?;
+            }
+            return over;
         }
         Follow::new(self.out)
             .until_over(self.server, id, self.often)

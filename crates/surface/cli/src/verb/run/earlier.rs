@@ -2,7 +2,6 @@
 //! more in it now, and the end and the best of what it runs `after`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use prism_spec::{ANYHOW, BeamRow, JobSpec, Keep};
 use prism_types::{JobState, Reason};
@@ -12,21 +11,21 @@ use super::home::Home;
 use crate::exit::Failure;
 use crate::output::{Out, written};
 
-/// The file and the spec of the sweep that ran there.
+/// The words after `prismctl run` and the spec of the sweep that ran there.
 const SWEEP: &str = "sweep.json";
 
 impl Home {
     /// Keeps which sweep runs here. Without it a file with more in it is another run.
-    pub fn note_sweep(&self, file: &Path, spec: &JobSpec) {
+    pub fn note_sweep(&self, words: &str, spec: &JobSpec) {
         if spec.sweep().is_some()
-            && let Ok(text) = serde_json::to_vec(&(file.to_string_lossy(), spec))
+            && let Ok(text) = serde_json::to_vec(&(words, spec))
         {
             let _ = std::fs::write(self.dir.join(SWEEP), text);
         }
     }
 
     /// What was kept so.
-    pub fn sweep(&self) -> Option<(PathBuf, JobSpec)> {
+    pub fn sweep(&self) -> Option<(String, JobSpec)> {
         serde_json::from_slice(&std::fs::read(self.dir.join(SWEEP)).ok()?).ok()
     }
 
@@ -35,9 +34,20 @@ impl Home {
     /// # Errors
     /// When that one still runs, so that its beams would be computed twice.
     pub fn inherit(&self, spec: &JobSpec, out: &Out) -> Result<(), Failure> {
-        let is_first = spec.sweep().is_some() && !self.data().exists();
+        let is_first = !self.data().exists();
         let last = is_first.then(|| Self::of_job(spec.name.as_str())).flatten();
-        let Some(((file, old), last)) = last.and_then(|last| Some((last.sweep()?, last))) else {
+        let view = last
+            .as_ref()
+            .filter(|last| spec.sweep().is_none() && !last.is_locked())
+            .and_then(Self::view);
+        if view.is_some_and(|v| {
+            v["status"] == JobState::PartiallyCompleted.as_str()
+                && v["counts"]["total"] == spec.task_count()
+        }) {
+            out.note("this differs from the last run of its name, so what completed there runs again too");
+        }
+        let last = last.filter(|_| spec.sweep().is_some());
+        let Some(((_, old), last)) = last.and_then(|last| Some((last.sweep()?, last))) else {
             return Ok(());
         };
         let name = &spec.name;
@@ -50,8 +60,7 @@ impl Home {
             let text =
                 format!("{name} still runs here with a part of these points; nothing was started");
             let next = format!(
-                "add the others: prismctl sweep extend {name} {}; or start anew with --new",
-                file.display()
+                "add the others: prismctl sweep extend {name} FILE; or start anew with --new"
             );
             return Err(Failure::failed(prism_types::Fault::DataInUse, text).next(next));
         }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_node::{EmbedConfig, Embedded, PlainInstead};
+use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::Resources;
 
 use super::home::Home;
@@ -20,14 +21,14 @@ pub struct Node {
     data: PathBuf,
 }
 
-/// Starts it on a free loopback port, with its data in `data` and this much of the machine. `has_disk`: whether it is for tasks with files on disk.
+/// Starts it on a free loopback port, with its data in `data` and this much of the machine. Says what `job` will lack there.
 ///
 /// # Errors
 /// When it cannot start: the message says what the machine lacks.
 pub async fn start(
     data: PathBuf,
     capacity: Resources,
-    has_disk: bool,
+    job: Option<&JobSpec>,
     out: &Out,
 ) -> Result<Node, Failure> {
     out.detail(&format!(
@@ -44,9 +45,12 @@ pub async fn start(
             Failure::defect(format!("cannot start a node on this machine: {e}")).code(e.code());
         failure.next("prismctl doctor says what this machine lacks")
     })?;
+    let Some(job) = job else {
+        return Ok(Node { embedded, data });
+    };
     let without = match embedded.plain {
         PlainInstead::All => Some("no sandbox can be made here"),
-        PlainInstead::WithDisk if has_disk => {
+        PlainInstead::WithDisk if job.resources.disk.0 > 0 => {
             Some("no sandbox with files on disk can be made here")
         }
         PlainInstead::WithDisk | PlainInstead::None => None,
@@ -55,6 +59,9 @@ pub async fn start(
         out.note(&format!(
             "{why}, so this runs as plain processes, which may do all that you may; `prismctl doctor` says what would change that"
         ));
+    }
+    if !job.volumes.is_empty() && (without.is_some() || job.isolation == IsolationSpec::None) {
+        out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, and `-h` for `tar`");
     }
     Ok(Node { embedded, data })
 }
@@ -72,7 +79,9 @@ pub fn server(api: String, token: String, out: &Out) -> Result<Server, Failure> 
         namespace: None,
         named: true,
     };
-    Server::new(&target, Duration::from_secs(60), out)
+    let mut server = Server::new(&target, Duration::from_secs(60), out)?;
+    server.is_embedded = true;
+    Ok(server)
 }
 
 /// Whether this machine is large enough for a task. Nobody can join it with another, so it would wait for ever.

@@ -164,7 +164,7 @@ impl Home {
         self.unfinished().is_some()
     }
 
-    /// The file whose run was begun here and is not over.
+    /// The words after `prismctl run` of a run that was begun here and is not over.
     pub fn unfinished(&self) -> Option<String> {
         let file = std::fs::read_to_string(self.dir.join("unfinished")).ok()?;
         Some(file.trim_end().to_owned())
@@ -242,8 +242,8 @@ impl Home {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn mark_unfinished(&self, file: &Path) -> Result<(), Failure> {
-        let text = format!("{}\n", file.display());
+    pub fn mark_unfinished(&self, words: &str) -> Result<(), Failure> {
+        let text = format!("{words}\n");
         point!("run.home.before_mark")
             .and_then(|()| std::fs::write(self.dir.join("unfinished"), text))
             .and_then(|()| point!("run.home.after_mark"))
@@ -315,7 +315,7 @@ mod tests {
         let home = Home::beneath(dir.path().to_owned(), &"cd".repeat(32));
         let _lock = home.lock().unwrap();
         assert!(!home.is_unfinished());
-        home.mark_unfinished(Path::new("x.yaml")).unwrap();
+        home.mark_unfinished("x.yaml").unwrap();
         assert!(home.is_unfinished());
         home.mark_finished().unwrap();
         assert!(!home.is_unfinished());

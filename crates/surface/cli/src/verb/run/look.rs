@@ -27,13 +27,19 @@ pub enum Visit {
     Peek,
     /// To change it while it goes on.
     Change,
+    /// To cancel it, also when it was interrupted.
+    End,
     /// To change it, and to run what comes of that.
     Run,
 }
 
 /// Whether a job of this name or id ran here without a server; or runs, as what changes it needs.
 pub fn has_run(job: &str, visit: Visit) -> bool {
-    Home::of_job(job).is_some_and(|home| visit != Visit::Change || home.is_locked())
+    Home::of_job(job).is_some_and(|home| match visit {
+        Visit::Change => home.is_locked(),
+        Visit::End => home.is_locked() || home.is_unfinished(),
+        Visit::Look | Visit::Peek | Visit::Run => true,
+    })
 }
 
 /// Whether any job ran here without a server.
@@ -81,8 +87,11 @@ pub async fn of_last(
                 // With no room, nothing of it begins.
                 return Some(afterwards(&home, Resources::default(), out, work).await);
             }
+            Ok(Some(_lock)) if visit == Visit::End && home.is_unfinished() => {
+                return Some(change(&home, Resources::default(), out, work).await);
+            }
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
-            Ok(Some(_lock)) if visit == Visit::Change => return None,
+            Ok(Some(_lock)) if matches!(visit, Visit::Change | Visit::End) => return None,
             Ok(Some(_lock)) => {
                 return Some(afterwards(&home, prism_node::capacity(&home.dir), out, work).await);
             }
@@ -123,7 +132,7 @@ async fn afterwards(
     out: &Out,
     work: impl AsyncFnOnce(&Server) -> Done,
 ) -> Done {
-    let node = embedded::start(home.data(), machine, false, out).await?;
+    let node = embedded::start(home.data(), machine, None, out).await?;
     let offer = node.offer(home);
     let done = match node.server(out) {
         Ok(server) => work(&server).await,
@@ -153,6 +162,16 @@ async fn run_on(
         .take_share(&spec, prism_node::capacity(&home.dir), out)
         .await;
     home.mark_unfinished(&file)?;
+    change(home, share, out, work).await
+}
+
+/// Changes a run that is marked as unfinished, and keeps how it stands then.
+async fn change(
+    home: &Home,
+    share: Resources,
+    out: &Out,
+    work: impl AsyncFnOnce(&Server) -> Done,
+) -> Done {
     let done = afterwards(home, share, out, async |server| {
         let done = work(server).await;
         keep(home, server).await;
@@ -188,6 +207,13 @@ pub async fn keep(home: &Home, server: &Server) {
         && let Some(view) = view(server, &id).await
     {
         home.keep_view(&view);
+        // It may have been extended.
+        if let Some((words, _)) = home.sweep()
+            && let Ok(job) = server.client().jobs().get(&id).await
+            && let Some(Ok(spec)) = job.spec.map(serde_json::from_value)
+        {
+            home.note_sweep(&words, &spec);
+        }
     }
 }
 

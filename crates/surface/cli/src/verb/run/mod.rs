@@ -12,14 +12,14 @@ mod result;
 mod room;
 mod share;
 
-use std::path::Path;
+use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
 use prism_spec::{ImageRef, JobSpec, Submission};
 use sha2::{Digest, Sha256};
 
-use super::job::{WhatArgs, interruptible};
+use super::job::{self, WhatArgs, interruptible};
 use crate::dirs;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Out, human};
@@ -27,6 +27,7 @@ use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
 use drive::Drive;
+pub use earlier::settle_after;
 use home::{Home, Lock};
 pub use look::{Visit, all, has_any, has_run, of_last};
 
@@ -84,24 +85,24 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
         // What was begun here goes on here.
         _ => None,
     };
-    match place {
-        Some(server) => on_server(&server, (&submission, &home), &digest, args, out).await,
-        None => {
-            let is_settled = submission.spec.after.is_empty();
-            earlier::settle_after(&mut submission.spec)?;
-            let digest = if is_settled {
-                digest
-            } else {
-                self::digest(&submission)
-            };
-            let home = Home::of(&digest)?;
-            can_run_here(&submission.spec)?;
-            if !args.new {
-                home.inherit(&submission.spec, out)?;
-            }
-            here(&home, &submission, &digest, args, out).await
-        }
+    if let Some(server) = place
+        && let Some(exit) = on_server(&server, (&submission, &home), &digest, args, out).await?
+    {
+        return Ok(exit);
     }
+    let is_settled = submission.spec.after.is_empty();
+    settle_after(&mut submission.spec)?;
+    let digest = if is_settled {
+        digest
+    } else {
+        self::digest(&submission)
+    };
+    let home = Home::of(&digest)?;
+    can_run_here(&submission.spec)?;
+    if !args.new {
+        home.inherit(&submission.spec, out)?;
+    }
+    here(&home, &submission, &digest, args, out).await
 }
 
 /// What a run is recognised by: everything that is submitted, contents of files included.
@@ -113,13 +114,14 @@ fn digest(submission: &Submission) -> String {
     hash.iter().map(|b| format!("{b:02x}")).collect()
 }
 
+/// `None` where that is a throw-away node which can make no sandboxes: here it runs all the same.
 async fn on_server(
     server: &Server,
     (submission, home): (&Submission, &Home),
     digest: &str,
     args: &RunArgs,
     out: &Out,
-) -> Done {
+) -> Result<Option<Exit>, Failure> {
     let origin = args.what.origin();
     let drive = Drive {
         server,
@@ -128,22 +130,36 @@ async fn on_server(
         digest,
         out,
         often: Duration::from_millis(500),
+        is_resumed: Cell::default(),
         unseen: &|id| home.is_watched(id),
     };
     let id = drive.start(args.new, false).await?;
+    match job::never(&id, server).await {
+        Some(why) if server.target().may_be_gone() && why.contains("can make no sandbox") => {
+            drive.cancel(&id).await?;
+            out.note("the node of `prismd dev` can make no sandboxes; running here instead");
+            return Ok(None);
+        }
+        Some(why) => out.note(&format!("{why}; --local runs it without the server")),
+        None => {}
+    }
     home.watch(&id);
-    match interruptible(drive.until_over(&id)).await? {
+    let over = interruptible(drive.until_over(&id)).await;
+    if over.as_ref().is_err_and(Failure::is_quiet) {
+        home.unwatch();
+    }
+    match over? {
         Some(had_all) => {
             let shown = result::show(server, (submission, &origin), &id, out).await;
             home.unwatch();
-            shown.map(|exit| unless_lost(exit, had_all))
+            shown.map(|exit| Some(unless_lost(exit, had_all)))
         }
         None => {
             out.note(&format!(
                 "no longer watching; it goes on at {}. Watch it again with the same command; end it with: prismctl job cancel {id}",
                 server.address()
             ));
-            Ok(Exit::Interrupted)
+            Ok(Some(Exit::Interrupted))
         }
     }
 }
@@ -156,8 +172,15 @@ fn unless_lost(exit: Exit, had_all: bool) -> Exit {
     }
 }
 
-/// What a person would like to know of the place before the run begins.
-fn tell_of(home: &Home, out: &Out) {
+/// Takes the place of a run, and says what a person would like to know of it before that begins.
+fn take(home: &Home, out: &Out) -> Result<Lock, Failure> {
+    let removed = home.make_room();
+    if removed > 0 {
+        let runs = human::plural(removed, "earlier run");
+        out.note(&format!("the disk is full: {runs} removed to make room"));
+    }
+    let lock = home.lock()?;
+    home.has_room()?;
     if dirs::is_temporary(&home.root) {
         out.note(&format!(
             "this account's home directory cannot be written to: what the run keeps is in {}",
@@ -169,6 +192,7 @@ fn tell_of(home: &Home, out: &Out) {
             "a run of {file} was killed, and its work goes on here; end it with: prismd end"
         ));
     }
+    Ok(lock)
 }
 
 fn can_run_here(spec: &JobSpec) -> Result<(), Failure> {
@@ -187,15 +211,7 @@ async fn here(
     args: &RunArgs,
     out: &Out,
 ) -> Done {
-    let removed = home.make_room();
-    if removed > 0 {
-        let runs = human::plural(removed, "earlier run");
-        out.note(&format!("the disk is full: {runs} removed to make room"));
-    }
-    let lock = home.lock()?;
-    home.has_room()?;
-    tell_of(home, out);
-    let has_disk = submission.spec.resources.disk.0 > 0;
+    let lock = take(home, out)?;
     let machine = prism_node::capacity(&home.dir);
     embedded::can_hold(&machine, &submission.spec.resources)?;
     if let Some(own) = &submission.spec.aggregate_resources {
@@ -203,7 +219,7 @@ async fn here(
     }
     let started = interruptible(async {
         let share = home.take_share(&submission.spec, machine, out).await;
-        embedded::start(home.data(), share, has_disk, out).await
+        embedded::start(home.data(), share, Some(&submission.spec), out).await
     });
     let Some(node) = started.await? else {
         out.note(&saved(submission));
@@ -214,9 +230,13 @@ async fn here(
     let server = node.server(out)?;
     let origin = args.what.origin();
     let worked = interruptible(async {
-        let file = args.what.file.as_deref().unwrap_or(Path::new("a command"));
-        home.mark_unfinished(file)?;
-        home.note_sweep(file, &submission.spec);
+        let line = command_line()
+            .skip(1)
+            .skip_while(|word| word != "run")
+            .skip(1);
+        let words = resume_command(line);
+        home.mark_unfinished(&words)?;
+        home.note_sweep(&words, &submission.spec);
         let drive = Drive {
             server: &server,
             submission,
@@ -224,16 +244,18 @@ async fn here(
             digest,
             out,
             often: Duration::from_millis(150),
+            is_resumed: Cell::default(),
             unseen: &|_| unseen,
         };
         let id = drive.start(args.new, true).await?;
         home.note_job(&submission.spec.name, &id);
         look::keep(home, &server).await;
         let had_all = tokio::select! {
-            over = drive.until_over(&id) => over?,
-            () = home.tell_when_full(out) => true,
+            over = drive.until_over(&id) => over,
+            () = home.tell_when_full(out) => Ok(true),
         };
         look::keep(home, &server).await;
+        let had_all = had_all?;
         let shown = result::show(&server, (submission, &origin), &id, out).await;
         shown.map(|exit| unless_lost(exit, had_all))
     })
@@ -293,8 +315,12 @@ fn saved(submission: &Submission) -> String {
     };
     format!(
         "interrupted; the run is saved. Go on with{input}:\n  {}",
-        resume_command(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()))
+        resume_command(command_line())
     )
+}
+
+fn command_line() -> impl Iterator<Item = String> {
+    std::env::args_os().map(|arg| arg.to_string_lossy().into_owned())
 }
 
 /// The command line as it was given, without `--new`, for a shell.

@@ -195,7 +195,7 @@ mod tests {
                 held = Some(lock);
             }
             if i == 1 {
-                home.mark_unfinished(Path::new("x")).unwrap();
+                home.mark_unfinished("x").unwrap();
             }
         }
         let left = || (0..40).filter(|i| homes[*i].dir.exists());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use prism_api::{BeamStatus, BeamView, SweepView};
-use prism_spec::{BeamRow, Columns};
+use prism_spec::csv_cell;
 use prism_types::{Millis, Reason, nearest, telling_with};
 use serde_json::{Map, Value};
 
@@ -16,7 +16,15 @@ use crate::verb::job;
 /// Fields of results that a table has unless it is told which.
 const FIELDS_SHOWN: usize = 8;
 /// Names of what every beam has.
-const OWN: [&str; 5] = ["index", "beam", "runner", "status", "time"];
+const OWN: [(&str, Source<'_>); 7] = [
+    ("index", Source::Index),
+    ("beam", Source::Index),
+    ("runner", Source::Runner),
+    ("status", Source::Status),
+    ("time", Source::Time),
+    ("reason", Source::Reason),
+    ("why", Source::Why),
+];
 
 /// How the rows are made.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
@@ -24,9 +32,22 @@ pub struct ShownArgs {
     /// Order the beams by this parameter or field of their results: the objective's best first, of others the smallest; `-NAME` the reverse
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     sort: Option<String>,
-    /// Only these parameters and fields of results
+    /// These parameters and fields of results, in this order; also `time` and `why`
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     columns: Vec<String>,
+}
+
+/// What a column shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source<'a> {
+    Index,
+    Runner,
+    Point(&'a str),
+    Status,
+    Result(&'a str),
+    Time,
+    Reason,
+    Why,
 }
 
 /// A beam that is over, or one that is not with its latest metrics.
@@ -53,16 +74,37 @@ impl Row<'_> {
         }
     }
 
-    fn value(&self, name: &str) -> Option<Value> {
-        let found = self.point.get(name).or(self.field(name)).cloned();
-        let found = found.or_else(|| match name {
-            "index" | "beam" => Some(self.index.into()),
-            "runner" => Some(self.runner.into()),
-            "status" => Some(self.status.as_str().into()),
-            "time" => self.over?.wall_ms.map(Value::from),
-            _ => None,
-        });
-        found.filter(|value| !value.is_null())
+    fn value(&self, source: Source<'_>) -> Option<Value> {
+        Some(match source {
+            Source::Index => self.index.into(),
+            Source::Runner => self.runner.into(),
+            Source::Point(name) => self.point.get(name)?.clone(),
+            Source::Status => self.status.as_str().into(),
+            Source::Result(name) => self.field(name)?.clone(),
+            Source::Time => (self.over?.wall_ms? as f64 / 1000.0).into(),
+            Source::Reason => self.over?.reason?.as_str().into(),
+            Source::Why => {
+                let failed = self.over.filter(|beam| beam.status == BeamStatus::Failed)?;
+                why(
+                    failed.reason?,
+                    failed.message.as_deref().unwrap_or_default(),
+                )
+                .into()
+            }
+        })
+    }
+
+    /// The same for people.
+    fn shown(&self, source: Source<'_>) -> Option<String> {
+        match source {
+            Source::Time => Some(human::duration(Millis(self.over?.wall_ms?))),
+            Source::Result(name) => self.field(name).map(job::scalar),
+            _ => self.value(source).as_ref().map(job::exact),
+        }
+    }
+
+    fn has_begun(&self) -> bool {
+        self.result.is_some() || !matches!(&*self.status, "queued" | "assigned" | "cancelled")
     }
 }
 
@@ -70,9 +112,9 @@ impl Row<'_> {
 pub(super) struct Beams<'a> {
     sweep: &'a SweepView,
     rows: Vec<Row<'a>>,
-    parameters: Vec<&'a str>,
+    /// Of all results, the objective's first.
     fields: Vec<&'a str>,
-    are_chosen: bool,
+    chosen: Vec<Source<'a>>,
 }
 
 impl<'a> Beams<'a> {
@@ -101,198 +143,192 @@ impl<'a> Beams<'a> {
             .map(|o| &o.metric)
             .chain(results.flat_map(Map::keys));
         let mut seen = BTreeSet::new();
+        let fields = fields
+            .map(String::as_str)
+            .filter(|name| seen.insert(*name))
+            .collect();
         let mut beams = Self {
             sweep,
-            parameters: sweep.parameters.iter().map(String::as_str).collect(),
-            fields: fields
-                .map(String::as_str)
-                .filter(|name| seen.insert(*name))
-                .collect(),
-            are_chosen: !shown.columns.is_empty(),
             rows,
+            fields,
+            chosen: Vec::new(),
         };
-        let sort = shown
-            .sort
-            .as_deref()
-            .map(|name| (name.trim_start_matches('-'), name.starts_with('-')));
-        let chosen = shown.columns.iter().map(|name| name.trim());
-        chosen
-            .clone()
-            .chain(sort.map(|(name, _)| name))
-            .try_for_each(|name| beams.knows(name))?;
-        if beams.are_chosen {
-            let chosen = chosen
-                .filter(|n| !OWN.contains(n) || seen.contains(n) || beams.parameters.contains(n));
-            (beams.parameters, beams.fields) =
-                chosen.partition(|name| beams.parameters.contains(name));
-        }
-        beams.sort(sort);
+        beams.chosen = shown
+            .columns
+            .iter()
+            .map(|name| beams.find(name.trim()))
+            .collect::<Result<_, _>>()?;
+        let by = match &shown.sort {
+            Some(name) => Some((
+                beams.find(name.trim_start_matches('-'))?,
+                name.starts_with('-'),
+            )),
+            None => None,
+        };
+        beams.sort(by);
         Ok(beams)
     }
 
-    fn knows(&self, name: &str) -> Result<(), Failure> {
-        let all = || {
-            self.parameters
-                .iter()
-                .chain(&self.fields)
-                .chain(&OWN)
-                .copied()
-        };
-        if all().any(|known| known == name) || self.sweep.completed.is_empty() {
-            return Ok(());
+    /// A column by its name, or by its heading.
+    fn find(&self, name: &'a str) -> Result<Source<'a>, Failure> {
+        let parameters = self
+            .sweep
+            .parameters
+            .iter()
+            .map(|p| (p.as_str(), Source::Point(p)));
+        let all = parameters
+            .chain(self.fields.iter().map(|f| (*f, Source::Result(f))))
+            .chain(OWN);
+        let found = all.clone().find(|(known, _)| *known == name);
+        match found.or_else(|| {
+            all.clone()
+                .find(|(_, s)| self.heading(*s).eq_ignore_ascii_case(name))
+        }) {
+            Some((_, source)) => Ok(source),
+            None if self.sweep.completed.is_empty() => Ok(Source::Result(name)),
+            None => {
+                let near = nearest(name, all.map(|(known, _)| known));
+                let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+                Err(Failure::usage(format!(
+                    "no beam has a parameter or result called {name}{near}"
+                )))
+            }
         }
-        let near =
-            nearest(name, all()).map_or(String::new(), |near| format!("; did you mean {near}?"));
-        Err(Failure::usage(format!(
-            "no beam has a parameter or result called {name}{near}"
-        )))
     }
 
-    /// By the objective, and before that by a name, which may be reversed.
-    fn sort(&mut self, mut by: Option<(&str, bool)>) {
+    /// Each has one of its own.
+    fn heading(&self, source: Source<'_>) -> String {
+        let is_own = |name: &str| OWN.iter().any(|(own, _)| *own == name);
+        match source {
+            Source::Point(name) if is_own(name) => format!("point.{name}"),
+            Source::Result(name)
+                if is_own(name)
+                    || name.starts_with("result.")
+                    || self.sweep.parameters.iter().any(|p| p == name) =>
+            {
+                format!("result.{name}")
+            }
+            Source::Point(name) | Source::Result(name) => name.to_owned(),
+            _ => OWN
+                .iter()
+                .find(|(_, own)| *own == source)
+                .map_or("", |(name, _)| name)
+                .to_owned(),
+        }
+    }
+
+    /// By the objective, and before that by a column, which may be reversed.
+    fn sort(&mut self, mut by: Option<(Source<'a>, bool)>) {
         if let Some(objective) = &self.sweep.objective {
-            let reversed = by
-                .take_if(|(name, _)| *name == objective.metric)
-                .is_some_and(|(_, r)| r);
+            let source = Source::Result(&objective.metric);
+            let reversed = by.take_if(|(by, _)| *by == source).is_some_and(|(_, r)| r);
             let falling = (objective.direction == "maximize") != reversed;
-            let value = |row: &Row<'_>| {
-                row.field(&objective.metric)
-                    .filter(|v| number(v).is_some())
-                    .cloned()
-            };
+            let value = |row: &Row<'_>| row.value(source).filter(|v| number(v).is_some());
             self.rows.sort_by(|a, b| {
                 a.class()
                     .cmp(&b.class())
                     .then_with(|| order(value(a), value(b), falling))
             });
         }
-        if let Some((name, falling)) = by {
-            self.rows
-                .sort_by(|a, b| order(a.value(name), b.value(name), falling));
+        if let Some((source, falling)) = by {
+            let value = |row: &Row<'_>| row.value(source).filter(|v| !v.is_null());
+            self.rows.sort_by(|a, b| order(value(a), value(b), falling));
         }
+    }
+
+    /// Those that were chosen, or all parameters with these fields and with what any row has of `last`. No row is without its number and status.
+    fn columns(&self, fields: &[&'a str], last: &[Source<'a>]) -> Vec<Source<'a>> {
+        let mut columns = vec![Source::Index];
+        columns.extend((self.sweep.runners.len() > 1).then_some(Source::Runner));
+        if self.chosen.is_empty() {
+            columns.extend(self.sweep.parameters.iter().map(|p| Source::Point(p)));
+            columns.push(Source::Status);
+            columns.extend(fields.iter().map(|f| Source::Result(f)));
+            columns.extend(
+                last.iter()
+                    .filter(|s| self.rows.iter().any(|row| row.value(**s).is_some())),
+            );
+        } else {
+            columns.retain(|source| !self.chosen.contains(source));
+            columns.extend(&self.chosen);
+            columns.extend((!self.chosen.contains(&Source::Status)).then_some(Source::Status));
+        }
+        columns
     }
 
     /// Those that have begun, and how many fields of results it leaves out.
     pub fn table(&self) -> (Table, usize) {
-        // Results often repeat their parameters.
-        let repeats = |name: &str| {
-            self.parameters.contains(&name)
-                && self.rows.iter().all(|row| {
-                    row.field(name)
-                        .zip(row.point.get(name))
-                        .is_none_or(|(a, b)| order(Some(a.clone()), Some(b.clone()), false).is_eq())
-                })
-        };
-        let mut fields: Vec<&str> = self
-            .fields
-            .iter()
-            .copied()
-            .filter(|name| !repeats(name))
-            .collect();
-        let hidden = if self.are_chosen {
-            0
-        } else {
-            fields.len().saturating_sub(FIELDS_SHOWN)
-        };
-        fields.truncate(fields.len() - hidden);
-        let runners = self.sweep.runners.len() > 1;
-        let troubled = self
-            .sweep
-            .completed
-            .iter()
-            .any(|b| b.status == BeamStatus::Failed);
-        let named = |name: &str, of: &str, is_taken: bool| match is_taken || OWN.contains(&name) {
-            true => format!("{of}.{name}"),
-            false => name.to_owned(),
-        };
         let objective = self.sweep.objective.as_ref().map(|o| o.metric.as_str());
+        // Results often repeat their parameters.
+        let is_new = |name: &&str| {
+            let differs = |row: &Row<'_>| {
+                row.field(name).is_some()
+                    && order(
+                        row.value(Source::Result(name)),
+                        row.value(Source::Point(name)),
+                        false,
+                    )
+                    .is_ne()
+            };
+            Some(*name) == objective || self.rows.iter().any(differs)
+        };
+        let fields: Vec<&str> = self.fields.iter().copied().filter(is_new).collect();
+        let (fields, hidden) = fields.split_at(fields.len().min(FIELDS_SHOWN));
+        let columns = self.columns(fields, &[Source::Time, Source::Why]);
         let is_number = |name: &str| {
-            Some(name) == objective
-                && self
-                    .rows
-                    .iter()
-                    .filter_map(|r| r.field(name))
-                    .all(|v| v.is_null() || number(v).is_some())
-        };
-        let mut columns = vec![("beam".to_owned(), Column::Right)];
-        columns.extend(runners.then(|| ("runner".to_owned(), Column::Cut)));
-        columns.extend(
-            self.parameters
+            self.rows
                 .iter()
-                .map(|p| (named(p, "point", false), Column::Right)),
-        );
-        columns.push(("status".to_owned(), Column::Whole));
-        columns.extend(fields.iter().map(|f| {
-            (
-                named(f, "result", self.parameters.contains(f)),
-                if is_number(f) {
-                    Column::Whole
-                } else {
-                    Column::Cut
-                },
-            )
-        }));
-        columns.push(("time".to_owned(), Column::Right));
-        columns.extend(troubled.then(|| ("why".to_owned(), Column::Cut)));
-        let mut table = Table::with(columns);
-        let has_begun = |row: &&Row<'_>| {
-            row.over
-                .map_or(row.status == "running" || row.result.is_some(), |beam| {
-                    beam.attempt > 0
-                })
+                .filter_map(|r| r.field(name))
+                .all(|v| v.is_null() || number(v).is_some())
         };
-        for row in self.rows.iter().filter(has_begun) {
-            let mut cells = vec![row.index.to_string()];
-            cells.extend(runners.then(|| row.runner.to_owned()));
-            cells.extend(
-                self.parameters
+        let head = |source: &Source<'_>| match source {
+            Source::Index => ("beam".to_owned(), Column::Right),
+            Source::Point(_) | Source::Time => (self.heading(*source), Column::Right),
+            Source::Status => (self.heading(*source), Column::Whole),
+            Source::Result(name) if Some(*name) == objective && is_number(name) => {
+                (self.heading(*source), Column::Whole)
+            }
+            _ => (self.heading(*source), Column::Cut),
+        };
+        let mut table = Table::with(columns.iter().map(head).collect::<Vec<_>>());
+        for row in self.rows.iter().filter(|row| row.has_begun()) {
+            table.row(
+                columns
                     .iter()
-                    .map(|p| row.point.get(*p).map_or(String::new(), job::exact)),
+                    .map(|source| row.shown(*source).unwrap_or_default()),
             );
-            cells.push(row.status.clone());
-            cells.extend(
-                fields
-                    .iter()
-                    .map(|f| row.field(f).map_or(String::new(), job::scalar)),
-            );
-            let time = row.over.and_then(|beam| beam.wall_ms);
-            cells.push(time.map_or(String::new(), |ms| human::duration(Millis(ms))));
-            let failed = row.over.filter(|beam| beam.status == BeamStatus::Failed);
-            let told =
-                failed.and_then(|b| Some(why(b.reason?, b.message.as_deref().unwrap_or_default())));
-            cells.extend(troubled.then(|| told.unwrap_or_default()));
-            table.row(cells);
         }
-        (table, hidden)
+        (
+            table,
+            if self.chosen.is_empty() {
+                hidden.len()
+            } else {
+                0
+            },
+        )
     }
 
-    /// Prints all, with the columns that the API's CSV has.
+    /// Prints all that have a point. Times are seconds.
     pub fn csv(&self, out: &Out) -> Result<(), Failure> {
-        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let has_reasons = self
-            .sweep
-            .completed
+        let columns = self.columns(&self.fields, &[Source::Reason]);
+        let print = |cell: &dyn Fn(Source<'_>) -> String| {
+            let cells: Vec<String> = columns
+                .iter()
+                .map(|source| csv_cell(&cell(*source)))
+                .collect();
+            out.foreign((cells.join(",") + "\n").as_bytes())
+        };
+        print(&|source| self.heading(source))?;
+        let mut rows = self
+            .rows
             .iter()
-            .any(|beam| beam.reason.is_some());
-        let columns = Columns::fixed(
-            owned(&self.parameters),
-            owned(&self.fields),
-            self.sweep.runners.len() > 1,
-            has_reasons,
-        );
-        // Lines end as those of every other program here.
-        let print =
-            |line: String| out.foreign(format!("{}\n", line.trim_end_matches("\r\n")).as_bytes());
-        print(columns.header())?;
-        self.rows.iter().try_for_each(|row| {
-            print(columns.row(&BeamRow {
-                index: row.index,
-                runner: row.runner.to_owned(),
-                point: written::json(&Value::Object(row.point.clone())),
-                status: row.status.clone(),
-                reason: row.over.and_then(|beam| Some(beam.reason?.to_string())),
-                result: row.result.map(|result| written::json(result).into()),
-            }))
+            .filter(|row| !row.point.is_empty() || self.sweep.parameters.is_empty());
+        rows.try_for_each(|row| {
+            print(&|source| {
+                row.value(source)
+                    .filter(|v| !v.is_null())
+                    .map_or(String::new(), |v| job::exact(&v))
+            })
         })
     }
 }
@@ -316,7 +352,7 @@ fn order(a: Option<Value>, b: Option<Value>, falling: bool) -> Ordering {
 }
 
 /// A metric as the server takes it: also as text, and as a list of one.
-fn number(value: &Value) -> Option<f64> {
+pub(super) fn number(value: &Value) -> Option<f64> {
     let number = match value {
         Value::Array(one) if one.len() == 1 => number(&one[0]),
         Value::String(text) => written::number(text).unwrap_or(text).trim().parse().ok(),

@@ -178,6 +178,9 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
         );
     }
     spec_file::place(&mut submission, server.target().namespace.as_ref());
+    if server.is_embedded {
+        super::run::settle_after(&mut submission.spec)?;
+    }
     Ok(submission)
 }
 
@@ -203,15 +206,17 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
     let over = job::interruptible(follow.until_over(server, &id, job::LOOK_MIN)).await?;
     drop(follow);
     if over.is_none() {
-        out.note(&format!(
-            "no longer waiting; the sweep goes on: prismctl job wait {id}"
-        ));
+        if !server.is_embedded {
+            out.note(&format!("no longer waiting; the sweep goes on: prismctl job wait {id}, then prismctl sweep get {id}"));
+        }
         return Ok(Exit::Interrupted);
     }
     let answer = server.ask(Ask::new(Op::SweepGet).at(id)).await?;
     one(&answer, out)?;
     let sweep: SweepView = typed(&answer)?;
-    if sweep.counts.failed > 0 {
+    if sweep.counts.failed > 0 && server.is_embedded {
+        out.note("`prismctl run` of its file runs only what failed");
+    } else if sweep.counts.failed > 0 {
         out.note(&format!(
             "run only what failed again: prismctl job retry {}",
             sweep.id

@@ -1,6 +1,6 @@
 //! A sweep, and a list of them, as people see it.
 
-use prism_api::{BeamStatus, SweepSummary, SweepView};
+use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use serde_json::Value;
 
 use super::beams::{Beams, ShownArgs};
@@ -84,7 +84,19 @@ pub(super) fn counted(sweep: &SweepView) -> String {
             .filter(|b| b.status == status)
             .count()
     };
+    let has_none = |beam: &&BeamView| {
+        let value = |metric: &str| super::beams::number(beam.result.as_ref()?.get(metric)?);
+        beam.status == BeamStatus::Done
+            && sweep
+                .objective
+                .as_ref()
+                .is_some_and(|o| value(&o.metric).is_none())
+    };
     for (n, what) in [
+        (
+            sweep.completed.iter().filter(has_none).count(),
+            "diverged or without a value",
+        ),
         (ended(BeamStatus::EarlyStopped), "stopped early"),
         (ended(BeamStatus::Failed), "failed"),
         (ended(BeamStatus::Cancelled), "cancelled"),
@@ -141,7 +153,11 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
             s.id.to_string(),
             s.name,
             shown_state(s.status, s.paused),
-            format!("{}/{}", s.counts.done(), s.counts.total),
+            format!(
+                "{}/{}",
+                s.counts.completed + s.counts.failed,
+                s.counts.total
+            ),
             s.counts.failed.to_string(),
             s.best.map_or(String::new(), |b| compact(&b.result)),
             human::age(s.created, now),

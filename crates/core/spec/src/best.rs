@@ -96,7 +96,7 @@ impl BestRef {
         });
         found.ok_or_else(|| {
             format!(
-                "{self} has no value: beam {}, the best, lacks it",
+                "{self} has no value: beam {}, the best, has it neither in its point nor in its result, which is the last object that it printed",
                 best.index
             )
         })

@@ -46,7 +46,7 @@ pub use job::{
 pub use lines::Lines;
 pub use output::{
     Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_object, last_with,
-    nearest_metric, number,
+    nearest_metric, number, with_metric,
 };
 pub use points::Point;
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};

@@ -118,6 +118,8 @@ pub enum Command {
         to: Submission,
         /// Whether what did not complete runs again too.
         retry: bool,
+        /// Beams that run if they were cancelled, in order.
+        wanted: Vec<u32>,
     },
     /// Places nothing more of a job.
     PauseJob {

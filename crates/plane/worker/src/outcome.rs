@@ -130,12 +130,10 @@ fn add_metric(result: &mut String, metric: &str, bytes: u64, read: impl Fn(usize
     if has_it(result) {
         return;
     }
-    let value = in_ends(bytes, read, |output| prism_spec::last_with(output, metric));
-    if let Some(value) = value {
-        let name = serde_json::Value::from(metric);
-        result.truncate(result.len() - 1);
-        let comma = if result.len() > 1 { "," } else { "" };
-        result.push_str(&format!("{comma}{name}:{value}}}"));
+    if let Some(whole) = in_ends(bytes, read, |output| {
+        prism_spec::with_metric(result, output, metric)
+    }) {
+        *result = whole;
     }
 }
 

@@ -35,6 +35,12 @@ fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
         assert_eq!(more["aggregate"]["result"]["done"], 3);
         let fewer = run(place, &file("[1]"), 0);
         assert_eq!(each(&fewer, "/point/x"), json!([1]));
+        run(place, &file("[7]"), 0);
+        assert_eq!(
+            run(place, &file("[1, 4]"), 0)["id"],
+            fewer["id"],
+            "another of its name ran in between"
+        );
     }
 }
 

@@ -1,6 +1,9 @@
 //! Finds the last object that a program has printed, among all else: over a progress bar, on several lines, before a long log.
 
+use std::collections::BTreeSet;
+
 use super::object::{self, Object};
+use crate::values::values;
 
 /// How often the bytes of an output may be gone over for objects on several lines.
 const WALKS: usize = 4;
@@ -46,6 +49,27 @@ pub fn last_with(output: &[u8], field: &str) -> Option<String> {
         let object: serde_json::Value = serde_json::from_str(&object.text).ok()?;
         object.get(field).map(ToString::to_string)
     })
+}
+
+/// Longest value that is taken over from an earlier object.
+const CARRIED_MAX: usize = 256;
+
+/// A result that lacks a metric, with the short fields of the objects from the last one on that has it: of each the last value.
+pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> {
+    let mut all = values(result);
+    let mut known: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
+    for found in Objects::of(output).filter_map(Result::ok) {
+        for (name, value) in values(&found.text) {
+            let fits = value.len() <= CARRIED_MAX && all.len() < 64;
+            if (fits || name == metric) && known.insert(name.clone()) {
+                all.push((name, value));
+            }
+        }
+        if known.contains(metric) {
+            return Some(crate::values::object(&all));
+        }
+    }
+    None
 }
 
 /// Everything in an output that is an object or looks like one, the last first; of the latter what of it cannot be read.
@@ -110,13 +134,19 @@ fn start_of_line(output: &[u8], end: usize) -> usize {
     newline.map_or(0, |at| at + 1)
 }
 
-/// Where in a line an object begins, behind nothing but what moves a terminal's cursor.
-fn begins_object(line: &[u8]) -> Option<usize> {
+/// Where in a line an object begins, behind nothing but a progress bar, or what moves a terminal's cursor.
+pub(super) fn begins_object(line: &[u8]) -> Option<usize> {
     let mut at = 0;
     while line[at..].starts_with(b"\x1b[") {
         at += 2 + line[at + 2..].iter().position(u8::is_ascii_alphabetic)? + 1;
     }
-    (line.get(at) == Some(&b'{')).then_some(at)
+    let open = at + line[at..].iter().position(|b| *b == b'{')?;
+    // A bar ends no line, so what is printed next stands right behind it. These are of tqdm and Keras.
+    let before = String::from_utf8_lossy(&line[at..open]);
+    let is_bar = ["%|", "it/s", "s/it", "s/step", "ETA:"]
+        .iter()
+        .any(|mark| before.contains(mark));
+    (open == at || is_bar).then_some(open)
 }
 
 /// Where the object begins whose last line begins here: at the nearest line that opens one and is indented no deeper.
@@ -167,6 +197,7 @@ mod tests {
         is("{\"a\": 1}\n{\"a\": 2}\nbye\n", "{\"a\":2}");
         is("{\"a\": 1}\nwarning: {\n[1]\n\"x\"\n3\n\n", "{\"a\":1}");
         is("{\"a\": 1}\r\n{\"b\": NaN}\r\n", "{\"b\":null}");
+        is("\rEpoch 1: 100%|##| 5/5 [9it/s]{\"a\": 1}\n", "{\"a\":1}");
         is("  1%\r 99%\r{\"a\": 1}", "{\"a\":1}");
         is("\x1b[2K\x1b[1G{\"a\": 1}\n", "{\"a\":1}");
         is(

@@ -73,6 +73,8 @@ impl MetricScanner {
         }
         let text = String::from_utf8_lossy(&line);
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
+        let text = text.trim();
+        let text = &text[super::find::begins_object(text.as_bytes())?..];
         let read = object::read(text).ok()?;
         let object: Value = serde_json::from_str(&read.text).ok()?;
         object.get(&self.metric)?;

@@ -6,7 +6,7 @@ mod object;
 
 use serde_json::Value;
 
-pub use find::{Last, last_object, last_with};
+pub use find::{Last, last_object, last_with, with_metric};
 pub use metrics::{MetricPoint, MetricScanner};
 pub use object::Object;
 

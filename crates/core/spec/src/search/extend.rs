@@ -1,9 +1,12 @@
 //! A sweep with more in it. Every task that it has keeps its number and its point; what is new comes after them.
 
+use std::collections::BTreeSet;
+
 use super::listing::Listing;
 use super::{Method, Plan};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
+use crate::values::identity;
 
 /// What becomes of points that a sweep has and the file that extends it has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +108,20 @@ impl JobSpec {
         self.revised(file, plan)
     }
 
+    /// The beams of an extended sweep whose points its last file has.
+    pub fn beams_of_file(&self) -> Vec<u32> {
+        let Some(work) = self.sweep() else {
+            return Vec::new();
+        };
+        let own = of_its_file(work).unwrap_or_default();
+        let own: BTreeSet<String> = own.iter().map(|point| identity(point)).collect();
+        let has = |index: &u32| {
+            work.row(*index, None)
+                .is_some_and(|row| work.learns() || own.contains(&identity(&row.point)))
+        };
+        (0..self.task_count()).filter(has).collect()
+    }
+
     /// What `file` says, with this plan, and where this one is found and waits.
     fn revised(&self, file: &Self, mut plan: Plan) -> Result<Self, String> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
@@ -174,12 +191,13 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
         (Method::Population(a), Method::Population(b)) => a.size == b.size,
         _ => false,
     };
-    if !same || was.given != is.given {
+    let has_list = was.given.iter().all(|point| is.given.contains(point)) || keep == Keep::Others;
+    if !same || !has_list || old.has_stages() && was.given != is.given {
         return Err("the file has another search".to_owned());
     }
     if is.point_count() < was.point_count() - was.added {
         return Err(format!(
-            "the file has fewer points than the {} of the sweep",
+            "its search counts the {} beams that the sweep has, and asks for fewer",
             was.point_count()
         ));
     }

@@ -138,7 +138,9 @@ impl Plan {
     /// The n-th random point; the first are those that the file lists.
     pub(super) fn drawn(&self, space: &Space, index: u32) -> Values {
         let given = self.given.get(index as usize).map(|point| values(point));
-        let mut all = random_point(space, self.seed, index.into());
+        // The draws are the same however long the list is.
+        let draw = u64::from(index).checked_sub(self.given.len() as u64);
+        let mut all = random_point(space, self.seed, draw.unwrap_or(u64::from(!index)));
         self.complete(space, given.unwrap_or_default(), |n, _| {
             std::mem::take(&mut all[n].1)
         })

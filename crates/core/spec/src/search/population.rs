@@ -63,6 +63,11 @@ impl Population {
                 }
             }
         };
+        let parents = parent.and_then(|parent| c.history.get(&parent));
+        let before_it =
+            parents.and_then(|p| get(&values(&p.point), GENERATION)?.parse::<u32>().ok());
+        // It says how often the model was trained, also after generations that failed.
+        let generation = before_it.unwrap_or(0);
         point.retain(|(name, _)| name != GENERATION);
         point.push((GENERATION.to_owned(), (generation + 1).to_string()));
         (point, parent)

@@ -34,8 +34,10 @@ pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Value
         .collect();
     let is_new =
         |point: &Values| !taken.contains(&*object(point)) && !given.contains(&units(c, point));
-    if (number as usize) < given.len() {
-        return c.plan.drawn(c.space, number);
+    // An extension may have listed more.
+    let mut listed = (0..).take(given.len()).map(|n| c.plan.drawn(c.space, n));
+    if let Some(point) = listed.find(|point| !taken.contains(&*object(point))) {
+        return point;
     }
     let learnt = candidates(c, random).into_iter().find(is_new);
     let mut drawn = (number..number + 3 * LEARNED_MAX).map(|n| c.plan.drawn(c.space, n));

@@ -119,7 +119,8 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
         "search: gird",
         &[
             "search",
-            "expected grid, or {random: N, seed: S}, found \"gird\"",
+            "expected grid, or {random: N, seed: S}",
+            "found \"gird\"",
         ],
     ),
     (

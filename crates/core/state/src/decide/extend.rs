@@ -11,7 +11,12 @@ use super::{job, submit};
 use crate::job::{aggregate_of, locate};
 use crate::{Change, Job, Reply, Subject, Submission};
 
-pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<Reply, Rejection> {
+pub(super) fn extend(
+    d: &mut Draft<'_>,
+    to: &Submission,
+    retry: bool,
+    wanted: &[u32],
+) -> Result<Reply, Rejection> {
     let id = to.id;
     let known = d.known_job(id)?;
     check(known, &to.spec)?;
@@ -35,7 +40,7 @@ pub(super) fn extend(d: &mut Draft<'_>, to: &Submission, retry: bool) -> Result<
         });
     }
     let mut draft = JobDraft::new(&grown);
-    let again = again(&draft, &known.spec, retry)?;
+    let again = again(&draft, &known.spec, retry, wanted)?;
     job::reopen(&mut draft, &again, d.now);
     if known.record.state.is_final() {
         draft.record_mut().waiting_for = waiting_for;
@@ -67,7 +72,12 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
 }
 
 /// Which of the tasks that it had run again.
-fn again(draft: &JobDraft<'_>, old: &JobSpec, retry: bool) -> Result<Vec<u32>, Rejection> {
+fn again(
+    draft: &JobDraft<'_>,
+    old: &JobSpec,
+    retry: bool,
+    wanted: &[u32],
+) -> Result<Vec<u32>, Rejection> {
     let new = &*draft.job.spec;
     let aggregate = |spec: &JobSpec| {
         (
@@ -78,19 +88,29 @@ fn again(draft: &JobDraft<'_>, old: &JobSpec, retry: bool) -> Result<Vec<u32>, R
     let beams = |spec: &JobSpec| spec.sweep().map(|s| s.beam_count());
     let (has_more, sums_anew) = (beams(new) > beams(old), aggregate(old) != aggregate(new));
     let is_mended = sums_anew || draft.counts.of(TaskState::Failed) > 0;
-    let again = match retry {
-        true => job::incomplete(draft, has_more || new.budget != old.budget || !is_mended),
+    let has_stages = new.sweep().is_some_and(|s| s.has_stages());
+    let mut again = job::incomplete(draft, has_more || new.budget != old.budget || !is_mended);
+    again.retain(|index| match draft.cell(*index).map(|cell| cell.state) {
+        Some(TaskState::Failed) => retry,
         // New stages go on from those that were left out.
-        false
-            if has_more && new.sweep().is_some_and(|s| s.has_stages())
-                || new.budget != old.budget =>
-        {
-            draft.tasks_in(&[TaskState::Cancelled])
+        _ => {
+            has_stages
+                || wanted.binary_search(index).is_ok()
+                || retry && draft.record().cancel.is_some()
         }
-        false => Vec::new(),
-    };
+    });
     if again.is_empty() && !has_more && !sums_anew && draft.record().state.is_final() {
-        let why = format!("{} has all these points already", old.name);
+        let why = match old.sweep().filter(|sweep| sweep.learns()) {
+            Some(sweep) => format!(
+                "the search of the file counts the {} beams that {} has already: ask for more than these",
+                sweep.beam_count(),
+                old.name
+            ),
+            None => format!(
+                "{} has all these points already; `prismctl run` of the file runs those again that failed",
+                old.name
+            ),
+        };
         return Err(Rejection::new(Reason::Conflict, why));
     }
     Ok(again)

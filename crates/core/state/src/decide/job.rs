@@ -65,7 +65,12 @@ pub(super) fn pause(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
 pub(super) fn resume(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     if job.record.state.is_final() {
-        return Err(over(job, "resumed"));
+        let mut why = over(job, "resumed");
+        if job.record.state != JobState::Completed {
+            why.message
+                .push_str("; `prismctl job retry` runs what did not complete");
+        }
+        return Err(why);
     }
     if job.record.paused {
         set_paused(d, id, false);
@@ -152,6 +157,7 @@ pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
             job.beam_mut(index).stopped = false;
         }
     }
+    choose_anew(job, again);
     if job.job.finish() != Finish::No {
         let left_out = job.counts.of(TaskState::Cancelled) > 0;
         job.sweep_mut().finish = if left_out {
@@ -170,6 +176,22 @@ pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
     record.cancel = None;
     record.message = String::new();
     record.failure_events = 0;
+}
+
+/// Beams whose points were chosen without a stage that runs again now get others, unless they came far enough to have saved something.
+fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) {
+    let Some(sweep) = job.job.spec.sweep() else {
+        return;
+    };
+    let first = again.iter().find_map(|index| sweep.beam(*index));
+    let Some(end) = first.and_then(|(number, _)| sweep.plan()?.open_beams(number)) else {
+        return;
+    };
+    for index in again.iter().filter(|index| **index >= sweep.task_of(end)) {
+        if job.beam(*index).is_some_and(|beam| beam.step == 0) {
+            job.beam_mut(*index).chosen = None;
+        }
+    }
 }
 
 /// Whether tasks of it may begin anew now.

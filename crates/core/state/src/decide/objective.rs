@@ -12,7 +12,7 @@ use crate::sweep::compare;
 use crate::{Best, ResultRecord, Subject};
 
 /// How a sweep tells that its metric has not come yet.
-const NO_BEST: &str = "no best yet: ";
+pub(super) const NO_BEST: &str = "no best yet: ";
 /// Fields of a result that are named where the metric is not among them.
 const NAMED_MAX: usize = 8;
 
@@ -91,7 +91,9 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
 /// What a beam printed in the place of its metric.
 fn printed(result: &Value, metric: &str) -> String {
     let Value::Object(fields) = result else {
-        return format!("it printed no JSON line with {metric}");
+        return format!(
+            "it printed no JSON line with {metric}: an object on a line of its own, on standard output"
+        );
     };
     if let Some(value) = fields.get(metric) {
         let value: String = value.to_string().chars().take(60).collect();

@@ -97,6 +97,15 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
     record.state = state;
     record.finished = Some(now);
     record.paused = false;
+    record.message = record
+        .message
+        .replacen(super::objective::NO_BEST, "no best: ", 1);
+    if state == JobState::Completed && completed < tasks && record.message.is_empty() {
+        record.message = format!(
+            "{} beams were left out when it finished early",
+            tasks - completed
+        );
+    }
     let is_told = !record.message.is_empty() && !record.message.starts_with(finish::DOUBT);
     if !is_told && state != JobState::Completed {
         record.message = format!("{completed} of {tasks} tasks completed, {failed} failed");

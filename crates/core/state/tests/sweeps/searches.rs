@@ -53,7 +53,11 @@ fn extend(w: &mut World, job: JobId, next: impl Fn(&JobSpec) -> Result<JobSpec, 
         blobs: Vec::new(),
         seed: 0,
     };
-    w.ok(Command::ExtendSweep { to, retry: false });
+    w.ok(Command::ExtendSweep {
+        to,
+        retry: false,
+        wanted: Vec::new(),
+    });
     w.check();
 }
 
@@ -283,7 +287,72 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
             blobs: Vec::new(),
             seed: 0,
         };
-        w.ok(Command::ExtendSweep { to, retry: true });
+        w.ok(Command::ExtendSweep {
+            to,
+            retry: true,
+            wanted: Vec::new(),
+        });
         assert_eq!(run(&mut w, job), [[2]]);
     }
+}
+
+#[test]
+fn generations_that_failed_together_go_on_from_each_other_when_they_are_retried() {
+    let mut w = with_volumes();
+    let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 3}}\nvolumes: [/saved]\ncheckpoints: saved"));
+    for beam in 0..6 {
+        w.place(job, 0, [beam]);
+        match beam {
+            0 | 1 => w.finish_with(job, 0, beam, r#"{"loss": 2}"#),
+            _ => w.finish(job, 0, beam, ended_by(StopCause::OutOfMemory)),
+        };
+    }
+    assert_eq!(point(&w, job, 5)["generation"], 2);
+    w.ok(Command::RetryJob { id: job });
+    assert_eq!(run(&mut w, job), [[2, 3], [4, 5]]);
+    assert_eq!(point(&w, job, 5)["generation"], 3);
+}
+
+#[test]
+fn a_point_that_is_listed_later_is_all_that_runs() {
+    for method in ["random", "bayes"] {
+        let mut w = World::new(1, 1);
+        let with = |rest: &str| {
+            search(&format!(
+                "space: {{x: {{uniform: [0, 1]}}}}\nsearch: {{{method}: {rest}}}"
+            ))
+        };
+        let job = w.submit(1, with("3"));
+        run(&mut w, job);
+        extend(&mut w, job, |spec| {
+            spec.extended(&with("4, list: [{x: 0.25}]"), Keep::OnlyItsOwn)
+        });
+        assert_eq!(run(&mut w, job), [[3]]);
+        assert_eq!(point(&w, job, 3)["x"], 0.25);
+    }
+}
+
+#[test]
+fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
+    let mut w = World::new(1, 1);
+    let job = w.submit(1, search("space: {x: [1, 2]}"));
+    w.ok(Command::FinishSweep { id: job });
+    let spec = w
+        .job(job)
+        .spec()
+        .extended(&search("space: {x: [2, 3]}"), Keep::Others)
+        .unwrap();
+    let wanted = spec.beams_of_file();
+    let to = Submission {
+        id: job,
+        spec: spec.into(),
+        blobs: Vec::new(),
+        seed: 0,
+    };
+    w.ok(Command::ExtendSweep {
+        to,
+        retry: false,
+        wanted,
+    });
+    assert_eq!(run(&mut w, job), [[1, 2]]);
 }

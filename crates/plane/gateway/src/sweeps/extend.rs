@@ -51,8 +51,12 @@ pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     };
     let next = tokio::task::spawn_blocking(move || {
         let next = match file {
-            Some(file) => old.extended(&file, keep),
-            None => old.with_more(points.unwrap_or_default()),
+            Some(file) => old
+                .extended(&file, keep)
+                .map(|next| (next.beams_of_file(), next)),
+            None => old
+                .with_more(points.unwrap_or_default())
+                .map(|next| (Vec::new(), next)),
         };
         next.map_err(|why| {
             Refusal::new(
@@ -64,13 +68,14 @@ pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let next = next
         .await
         .map_err(|e| Refusal::new(Reason::Internal, format!("{e}; nothing was changed")))?;
+    let (wanted, next) = next?;
     let to = Submission {
         id,
-        spec: Arc::new(next?),
+        spec: Arc::new(next),
         blobs,
         seed,
     };
-    app.propose(&ask, Command::ExtendSweep { to, retry })
+    app.propose(&ask, Command::ExtendSweep { to, retry, wanted })
         .await?;
     drop(turn);
     super::by_id(app, id).await

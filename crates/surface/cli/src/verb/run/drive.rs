@@ -84,36 +84,55 @@ impl Drive<'_> {
                     .await?;
             }
         }
-        let other = match runs.is_empty() {
-            true => self.last_sweep().await?,
-            false => None,
+        let others = match runs.is_empty() {
+            true => {
+                self.sweeps_of_name(if alone { 1 } else { super::earlier::TRIED })
+                    .await?
+            }
+            false => Vec::new(),
         };
-        if let Some(other) = other.as_ref().filter(|_| !new)
-            && self.extends(other, alone).await?
-        {
-            return Ok(other.id.to_string());
+        let mut refused = Vec::new();
+        for other in others.iter().filter(|_| !new) {
+            match self.extend(other, alone).await {
+                Ok(()) => return Ok(other.id.to_string()),
+                Err(e) if e.reason() == Some(Reason::WrongState) => {
+                    return Err(e.next("repeat it then, or start anew with --new"));
+                }
+                Err(e)
+                    if matches!(
+                        e.reason(),
+                        Some(Reason::Conflict | Reason::NotFound | Reason::DependencyFailed)
+                    ) =>
+                {
+                    refused.push(e)
+                }
+                Err(e) => return Err(e),
+            }
         }
-        self.submit(runs.iter().chain(&other).map(|r| r.id).max())
+        if let Some(why) = refused.first() {
+            self.out.note(&format!(
+                "starting anew: {}",
+                why.message().split("; ").next().unwrap_or_default()
+            ));
+        }
+        self.submit(runs.iter().chain(&others).map(|r| r.id).max())
             .await
     }
 
-    /// The newest run of a sweep's name, whatever its file had in it.
-    async fn last_sweep(&self) -> Result<Option<JobView>, Failure> {
+    /// The newest runs of a sweep's name, whatever their files had in them.
+    async fn sweeps_of_name(&self, most: u32) -> Result<Vec<JobView>, Failure> {
         let spec = &self.submission.spec;
         if spec.sweep().is_none() {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        let ask = Ask::new(Op::JobGet)
-            .at(spec.name.as_str())
+        let ask = Ask::new(Op::JobList)
+            .query("name", &spec.name)
             .query("namespace", &spec.namespace);
-        match self.server.ask(ask).await {
-            Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
-            answer => typed(&answer?).map(Some),
-        }
+        typed(&pages(self.server, &ask, most).await?["items"])
     }
 
     /// Has a sweep go on with this file, if all that it has computed is part of it.
-    async fn extends(&self, sweep: &JobView, alone: bool) -> Result<bool, Failure> {
+    async fn extend(&self, sweep: &JobView, alone: bool) -> Result<(), Failure> {
         let id = sweep.id.to_string();
         if alone && !sweep.status.is_final() {
             // It was interrupted, and has just begun its beams again as the earlier file said.
@@ -121,26 +140,13 @@ impl Drive<'_> {
         }
         let ask = Ask::new(Op::SweepExtend).at(id).query("exact", true);
         let ask = ask.query("namespace", &self.submission.spec.namespace);
-        match self.server.ask(ask.json(&self.labelled().to_wire())).await {
-            Ok(answer) => {
-                let said = crate::verb::sweep::extended(&typed(&answer)?);
-                self.out.note(&format!("{said}; --new starts anew"));
-                Ok(true)
-            }
-            Err(e) if e.reason() == Some(Reason::WrongState) => {
-                Err(e.next("repeat it then, or start anew with --new"))
-            }
-            Err(e)
-                if matches!(
-                    e.reason(),
-                    Some(Reason::Conflict | Reason::NotFound | Reason::DependencyFailed)
-                ) =>
-            {
-                self.out.note(&format!("starting anew: {}", e.message()));
-                Ok(false)
-            }
-            Err(e) => Err(e),
-        }
+        let answer = self
+            .server
+            .ask(ask.json(&self.labelled().to_wire()))
+            .await?;
+        let said = crate::verb::sweep::extended(&typed(&answer)?);
+        self.out.note(&format!("{said}; --new starts anew"));
+        Ok(())
     }
 
     /// Ends a run, and waits until it is over.

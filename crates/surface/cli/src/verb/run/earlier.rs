@@ -14,6 +14,9 @@ use crate::output::{Out, written};
 /// The words after `prismctl run` and the spec of the sweep that ran there.
 const SWEEP: &str = "sweep.json";
 
+/// So many of the last sweeps of its name a file may extend.
+pub(super) const TRIED: u32 = 50;
+
 impl Home {
     /// Keeps which sweep runs here. Without it a file with more in it is another run.
     pub fn note_sweep(&self, words: &str, spec: &JobSpec) {
@@ -29,32 +32,46 @@ impl Home {
         serde_json::from_slice(&std::fs::read(self.dir.join(SWEEP)).ok()?).ok()
     }
 
-    /// Takes over the directory of the last sweep of its name, if this one extends it.
+    /// Takes over the directory of the last sweep of its name that this one extends.
     ///
     /// # Errors
     /// When that one still runs, so that its beams would be computed twice.
     pub fn inherit(&self, spec: &JobSpec, out: &Out) -> Result<(), Failure> {
-        let is_first = !self.data().exists();
-        let last = is_first.then(|| Self::of_job(spec.name.as_str())).flatten();
-        let view = last
-            .as_ref()
-            .filter(|last| spec.sweep().is_none() && !last.is_locked())
-            .and_then(Self::view);
-        if view.is_some_and(|v| {
-            v["status"] == JobState::PartiallyCompleted.as_str()
-                && v["counts"]["total"] == spec.task_count()
-        }) {
-            out.note("this differs from the last run of its name, so what completed there runs again too");
+        let name = &spec.name;
+        if self.data().exists() {
+            return Ok(());
         }
-        let last = last.filter(|_| spec.sweep().is_some());
-        let Some(((_, old), last)) = last.and_then(|last| Some((last.sweep()?, last))) else {
+        let earlier = Self::all_of_job(name.as_str());
+        if spec.sweep().is_none() {
+            let view = earlier
+                .first()
+                .filter(|last| !last.is_locked())
+                .and_then(Self::view);
+            if view.is_some_and(|v| {
+                v["status"] == JobState::PartiallyCompleted.as_str()
+                    && v["counts"]["total"] == spec.task_count()
+            }) {
+                out.note("this differs from the last run of its name, so what completed there runs again too");
+            }
+            return Ok(());
+        }
+        let mut refused = Vec::new();
+        let extends = |home: &&Self| {
+            let old = home
+                .sweep()
+                .filter(|(_, old)| old.namespace == spec.namespace);
+            old.is_some_and(|(_, old)| {
+                old.extended(spec, Keep::OnlyItsOwn)
+                    .map_err(|why| refused.push(why))
+                    .is_ok()
+            })
+        };
+        let Some(last) = earlier.iter().take(TRIED as usize).find(extends) else {
+            if let Some(why) = refused.first() {
+                out.note(&format!("starting anew beside the earlier {name}: {why}"));
+            }
             return Ok(());
         };
-        let name = &spec.name;
-        if let Err(why) = old.extended(spec, Keep::OnlyItsOwn) {
-            out.note(&format!("starting anew beside the earlier {name}: {why}"));
-            return Ok(());
-        }
         let lock = last.try_lock()?;
         if lock.is_none() || prism_node::still_runs(&last.data()) {
             let text =

@@ -58,6 +58,11 @@ impl Home {
 
     /// That of the last job of this name or id which ran here.
     pub fn of_job(job: &str) -> Option<Self> {
+        Self::all_of_job(job).into_iter().next()
+    }
+
+    /// Those of all, the last first.
+    pub fn all_of_job(job: &str) -> Vec<Self> {
         let named = Self::all().into_iter().filter_map(|home| {
             let (id, name) = match home.has_run(job) {
                 true => (job.to_owned(), String::new()),
@@ -71,8 +76,9 @@ impl Home {
                 .and_then(|job| job.modified());
             (job == id || job == name).then_some((ran.ok(), home))
         });
-        let last = named.max_by_key(|(ran, _)| *ran);
-        last.map(|(_, home)| home)
+        let mut named: Vec<_> = named.collect();
+        named.sort_by_key(|(ran, _)| *ran);
+        named.into_iter().rev().map(|(_, home)| home).collect()
     }
 
     /// How its last job stood when it was last looked at, for lists.

@@ -47,8 +47,7 @@ pub fn has_any() -> bool {
     Home::all().iter().any(|home| home.job().is_some())
 }
 
-/// Does something with a job that ran or runs here without a server: the last one of that name or id. `None` if there is none, or if
-/// it is over and that would change it.
+/// Does something with a job that ran or runs here without a server: the last one of that name or id. `None` if there is none.
 ///
 /// # Errors
 /// When it was interrupted, or cannot be read.
@@ -91,7 +90,14 @@ pub async fn of_last(
                 return Some(change(&home, Resources::default(), out, work).await);
             }
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
-            Ok(Some(_lock)) if matches!(visit, Visit::Change | Visit::End) => return None,
+            Ok(Some(_lock)) if matches!(visit, Visit::Change | Visit::End) => {
+                let over = Failure::defect(format!(
+                    "{job} ran here without a server, and is over; nothing was changed"
+                ));
+                return Some(Err(over
+                    .because(Reason::WrongState, "")
+                    .next("the same `prismctl run` runs what did not complete")));
+            }
             Ok(Some(_lock)) => {
                 return Some(afterwards(&home, prism_node::capacity(&home.dir), out, work).await);
             }

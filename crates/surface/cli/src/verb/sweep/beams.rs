@@ -185,7 +185,7 @@ impl<'a> Beams<'a> {
                 .find(|(_, s)| self.heading(*s).eq_ignore_ascii_case(name))
         }) {
             Some((_, source)) => Ok(source),
-            None if self.sweep.completed.is_empty() => Ok(Source::Result(name)),
+            None if self.rows.iter().all(|row| row.result.is_none()) => Ok(Source::Result(name)),
             None => {
                 let near = nearest(name, all.map(|(known, _)| known));
                 let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));

@@ -161,7 +161,11 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
 
 /// What to say of a sweep that was just extended.
 pub fn extended(sweep: &SweepView) -> String {
-    let (kept, new) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
+    let kept = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status != prism_api::BeamStatus::Cancelled);
+    let (kept, new) = (kept.count() as u64, sweep.pending.len() as u64);
     let (kept, new) = (human::plural(kept, "beam"), human::count(new));
     format!(
         "extending sweep {} ({}): {kept} kept, {new} to run",

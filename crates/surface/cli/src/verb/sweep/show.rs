@@ -128,6 +128,8 @@ pub fn ended(sweep: &SweepView) -> Exit {
             .as_ref()
             .is_none_or(|a| a.status.eq_ignore_ascii_case("done"));
     match job::ended(sweep.status) {
+        // It was asked which is best.
+        Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
         Exit::Partial if all_well => Exit::Ok,
         other => other,
     }
@@ -197,7 +199,13 @@ fn fields(sweep: &SweepView) -> Table {
     if let Some(said) = aggregate(sweep) {
         t.row_in_full(["aggregate".to_owned(), said]);
     }
-    if let (Some(started), Some(finished)) = (sweep.started, sweep.finished) {
+    let started = sweep
+        .completed
+        .iter()
+        .filter_map(|beam| beam.started)
+        .chain(sweep.started)
+        .min();
+    if let (Some(started), Some(finished)) = (started, sweep.finished) {
         t.row(["took", &human::duration(finished.since(started))]);
     }
     t

@@ -214,6 +214,15 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         Err(message) if settings.mode != Mode::Dev => {
             tracing::warn!("prismctl does not know this server here: {message}");
             notify::ready();
+            let (api, data, ends) = (
+                reached(&node),
+                settings.data_dir.display(),
+                after_stop(&settings),
+            );
+            let _ = writeln!(
+                std::io::stdout(),
+                "prismd is ready: {api}\n  data     {data}\n  {ends}"
+            );
             None
         }
         Err(message) => {
@@ -290,7 +299,7 @@ fn after_stop(settings: &Settings) -> String {
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
         Some(unit) => format!(
-            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
+            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
         ),
         None => "what it runs goes on when it is stopped, and is taken up again at the next start"
             .to_owned(),

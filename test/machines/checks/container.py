@@ -38,6 +38,7 @@ def refusal():
     run("prismctl job submit hello-job/job.yaml")
     until(lambda: "--allow-plain" in run("prismctl explain hello"), "an explanation that names the flag")
     assert "running here instead" in run("prismctl run -- true 2>&1")
+    assert "COMPLETED" in run("prismctl job results command")
     run("kill $(cat pid)")
 
 

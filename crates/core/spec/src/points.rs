@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::random::{Random, exp, ln, shuffled};
+use crate::search::Method;
 use crate::sweep::{Dimension, Search, SweepWork};
 use crate::values::{self, Values};
 
@@ -38,10 +39,14 @@ impl SweepWork {
         }
     }
 
-    /// What is to be said at once of a random search that asks for more points than there are.
+    /// What is to be said at once of a search that asks for more points than there are.
     pub fn repeats(&self) -> Option<String> {
-        let Search::Random { points, .. } = self.search else {
-            return None;
+        let points = match &self.search {
+            Search::Random { points, .. } => *points,
+            Search::Planned(plan) if matches!(plan.method, Method::Hyperband(_)) => {
+                plan.open_beams(0)?
+            }
+            Search::Grid | Search::Planned(_) => return None,
         };
         let all = finite(&self.space).filter(|all| *all < u64::from(points))?;
         Some(format!(

@@ -29,6 +29,15 @@ pub(crate) fn get<'a>(values: &'a [(String, String)], name: &str) -> Option<&'a 
 /// What is the same for the same point, whatever the order of its parameters.
 pub(crate) fn identity(point: &str) -> String {
     let mut values = values(point);
+    // `1e-5` is `0.00001`, as a rule writes it; `3.10` is not `3.1`.
+    for (_, value) in values
+        .iter_mut()
+        .filter(|(_, value)| value.contains(['e', 'E']))
+    {
+        if let Ok(number) = value.parse::<f64>() {
+            *value = Value::from(number).to_string();
+        }
+    }
     values.sort();
     object(&values)
 }
@@ -73,4 +82,23 @@ fn length_of(text: &str) -> usize {
         };
     }
     text.find([',', '}']).unwrap_or(text.len())
+}
+
+/// An object with a metric at its top that it has deeper down: `val.acc` or `val/acc` of `{"val": {"acc": 0.9}}`.
+pub(crate) fn lifted(text: String, metric: &str) -> String {
+    if !metric.contains(['.', '/']) {
+        return text;
+    }
+    let mut all = values(&text);
+    let mut path = metric.split(['.', '/']);
+    let deep = path.try_fold(text.clone(), |inner, name| {
+        get(&values(&inner), name).map(str::to_owned)
+    });
+    match deep.filter(|_| get(&all, metric).is_none()) {
+        Some(value) => {
+            all.push((metric.to_owned(), value));
+            object(&all)
+        }
+        None => text,
+    }
 }

@@ -198,7 +198,10 @@ impl Change {
                 seq,
                 records,
             } => put(key::results(*job, *block, *seq), pack(records)),
-            Self::Sweep(id, r) => put(key::sweep(*id), pack_earliest(r, 1, r.finish != Finish::No)),
+            Self::Sweep(id, r) => put(
+                key::sweep(*id),
+                pack_earliest(r, 2, r.finish != Finish::No || r.reopened.0 > 0),
+            ),
             Self::Beam(id, beam, r) => put(
                 key::beam(*id, *beam),
                 pack_earliest(r, 2, r.resumed || r.chosen.is_some()),

@@ -29,7 +29,7 @@ impl Renewed for NodeRecord {
 /// Before sweeps could finish early.
 impl Renewed for SweepRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 1)
+        without_last(from, 2)
     }
 }
 

@@ -156,6 +156,9 @@ pub struct SweepRecord {
     /// Whether it was told to finish, or has used up its budget. Beams that were left out then are not missed.
     #[serde(default)]
     pub finish: Finish,
+    /// When it last went on while its name meant another: from then on the name is its own again.
+    #[serde(default)]
+    pub reopened: TimeMs,
 }
 
 /// Whether a sweep finishes before all its beams have run.

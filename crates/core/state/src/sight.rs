@@ -52,8 +52,11 @@ impl Sight {
     }
 }
 
+/// So many of the newest jobs of a name can get it back by going on.
+const REOPENED_MAX: usize = 64;
+
 impl State {
-    /// A job by id, or the latest of a name.
+    /// A job by id, or the one of a name that was last submitted or, of sweeps, gone on with.
     ///
     /// # Errors
     /// When there is none; the message suggests the nearest name.
@@ -63,8 +66,12 @@ impl State {
         let by_name = || {
             let named = self.index.jobs_by_name.get(&text.parse().ok()?)?;
             let here = named.iter().filter(|(space, _)| sight.looks_in(space));
-            let latest = here.filter_map(|(_, ids)| ids.last()).max()?;
-            self.jobs.get(latest)
+            let last = here.flat_map(|(_, ids)| ids.iter().rev().take(REOPENED_MAX));
+            let began = |job: &&Job| {
+                let reopened = job.sweep().map_or(0, |sweep| sweep.record.reopened.0);
+                (job.id().0.unix_ms().max(reopened), job.id())
+            };
+            last.filter_map(|id| self.jobs.get(id)).max_by_key(began)
         };
         by_id
             .or_else(by_name)

@@ -186,7 +186,6 @@ fn openapi(app: &App) -> Response<Body> {
 
 /// Runs the handler of an operation.
 pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answered<Response<Body>> {
-    use Op::{SweepCancel, SweepFinish, SweepPause, SweepResume};
     match route.op {
         Op::Health => health::get(app, &ask).await,
         Op::Metrics => health::metrics(app).await,
@@ -213,11 +212,11 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::JobLogs => logs::job(app, &ask).await,
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => jobs::act(app, ask).await,
         Op::SweepSubmit => submit::sweep(app, ask).await,
-        Op::SweepExtend => sweeps::extend(app, ask).await,
         Op::SweepList => sweeps::list(app, &ask).await,
         Op::SweepGet => sweeps::get(app, &ask).await,
         Op::SweepResults => sweeps::results(app, &ask).await,
-        SweepCancel | SweepFinish | SweepPause | SweepResume => sweeps::act(app, ask).await,
+        Op::SweepCancel | Op::SweepPause | Op::SweepResume => sweeps::act(app, ask).await,
+        Op::SweepExtend | Op::SweepFinish => sweeps::act(app, ask).await,
         Op::SandboxCreate => submit::sandbox(app, ask).await,
         Op::SandboxList => sandboxes::list(app, &ask).await,
         Op::SandboxGet => sandboxes::get(app, &ask).await,

@@ -51,7 +51,7 @@ pub fn config() -> Option<PathBuf> {
     told("XDG_CONFIG_HOME").or_else(|| {
         let config = home(".config")?;
         let own = rustix::process::geteuid();
-        match own.is_root() || config.exists() || is_writable(&config) {
+        match config.exists() || is_writable(&config) {
             true => Some(config),
             false => own_temporary(own.as_raw()),
         }
@@ -66,7 +66,7 @@ pub fn state() -> Option<PathBuf> {
         let own = rustix::process::geteuid();
         match own.is_root() {
             true if is_anothers(&state) => Some(PathBuf::from("/root").join(".local/state/prism")),
-            false if !is_writable(&state) => own_temporary(own.as_raw()),
+            _ if !is_writable(&state) => own_temporary(own.as_raw()),
             _ => Some(state),
         }
     })

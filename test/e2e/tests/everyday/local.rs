@@ -313,3 +313,18 @@ fn what_other_tools_would_have_set_or_added_is_named() {
         assert!(told.contains(said), "{told}");
     }
 }
+
+#[test]
+fn ctrl_c_leaves_a_task_time_to_save_and_it_goes_on_from_that() {
+    let place = Place::new();
+    place.write("state", "");
+    let script = "grep saved state || { trap 'sleep 1; echo saved > state; exit 0' TERM; echo begun; sleep 600 & wait; }";
+    let line = ["run", "--volume", "state", "--", script];
+    let run = place.start("prismctl", &line);
+    until("its first line", || {
+        run.stdout().contains("begun").then_some(())
+    });
+    run.signal(rustix::process::Signal::INT);
+    run.wait(LIMIT).expect(130);
+    assert_eq!(place.ctl(&line).expect(0).stdout, "saved\n");
+}

@@ -41,6 +41,10 @@ fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
             fewer["id"],
             "another of its name ran in between"
         );
+        assert_eq!(
+            place.ctl(&["sweep", "get", "s", "-o", "json"]).json()["id"],
+            fewer["id"]
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::object::{self, Object};
-use crate::values::values;
+use crate::values::{get, lifted, values};
 
 /// How often the bytes of an output may be gone over for objects on several lines.
 const WALKS: usize = 4;
@@ -41,14 +41,8 @@ pub fn last_object(output: &[u8]) -> Last {
 
 /// The value of a field, as JSON, in the last object that has it.
 pub fn last_with(output: &[u8], field: &str) -> Option<String> {
-    let objects = Objects::of(output).filter_map(Result::ok);
-    // Most objects need not be read again to know that it is not there.
-    let name = serde_json::Value::from(field).to_string();
-    let mut having = objects.filter(|object| object.text.contains(&name));
-    having.find_map(|object| {
-        let object: serde_json::Value = serde_json::from_str(&object.text).ok()?;
-        object.get(field).map(ToString::to_string)
-    })
+    let mut objects = Objects::of(output).filter_map(Result::ok);
+    objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
 }
 
 /// Longest value that is taken over from an earlier object.
@@ -59,7 +53,7 @@ pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> 
     let mut all = values(result);
     let mut known: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
     for found in Objects::of(output).filter_map(Result::ok) {
-        for (name, value) in values(&found.text) {
+        for (name, value) in values(&lifted(found.text, metric)) {
             let fits = value.len() <= CARRIED_MAX && all.len() < 64;
             if (fits || name == metric) && known.insert(name.clone()) {
                 all.push((name, value));
@@ -212,6 +206,10 @@ mod tests {
         assert_eq!(last_with(output, "loss").as_deref(), Some("0.25"));
         assert_eq!(last_with(output, "saved").as_deref(), Some("\"loss\""));
         assert_eq!(last_with(output, "accuracy"), None);
+        assert_eq!(
+            last_with(br#"{"val": {"acc": 1}}"#, "val.acc").as_deref(),
+            Some("1")
+        );
         let diverged = b"{\"loss\": 0.5}\n{\"loss\": NaN}\n";
         assert_eq!(last_with(diverged, "loss").as_deref(), Some("null"));
     }

@@ -75,7 +75,8 @@ impl MetricScanner {
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
         let text = text.trim();
         let text = &text[super::find::begins_object(text.as_bytes())?..];
-        let read = object::read(text).ok()?;
+        let mut read = object::read(text).ok()?;
+        read.text = crate::values::lifted(read.text, &self.metric);
         let object: Value = serde_json::from_str(&read.text).ok()?;
         object.get(&self.metric)?;
         let value = number(&object, &self.metric);

@@ -37,7 +37,11 @@ pub fn number(result: &Value, field: &str) -> Option<f64> {
 
 /// The field of a result that may be meant by a metric which it lacks.
 pub fn nearest_metric<'a>(metric: &str, result: &'a Value) -> Option<&'a str> {
-    let names = result.as_object()?.keys().map(String::as_str);
+    let names = result
+        .as_object()?
+        .iter()
+        .filter(|(_, value)| !value.is_object())
+        .map(|(name, _)| name.as_str());
     let wanted = metric.to_lowercase();
     let is_part = |name: &&str| {
         let name = name.to_lowercase();

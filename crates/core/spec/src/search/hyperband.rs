@@ -3,6 +3,7 @@
 //! Each bracket tries points with some of a resource, and the best `1/factor` of them again with `factor` times as much. The brackets run
 //! side by side: a stage is the next rung of all of them, and begins when the one before is over.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -88,7 +89,13 @@ impl Hyperband {
             .iter()
             .find(|r| r.bracket == rung.bracket && r.stage + 1 == rung.stage);
         let ranked = below.map(|r| c.ranked(begin + r.beams.start..begin + r.beams.end));
-        let parent = ranked.and_then(|r| r.get((within - rung.beams.start) as usize).copied());
+        // A small space has points twice.
+        let mut seen = BTreeSet::new();
+        let mut different = ranked
+            .into_iter()
+            .flatten()
+            .filter(|(_, chosen)| seen.insert(&chosen.point));
+        let parent = different.nth((within - rung.beams.start) as usize);
         let mut point = match parent {
             Some((_, parent)) => values(&parent.point),
             // Also where too few of the rung below have a value.

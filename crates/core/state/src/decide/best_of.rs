@@ -10,16 +10,17 @@ use super::draft::Draft;
 use super::settle;
 use crate::{Change, Job, State};
 
-/// The sweep that a placeholder of a job means: as in its `after` by id, else the newest of the name when the job came.
+/// The sweep that a placeholder of a job means: the one of that name which it waits for, else what the name means now.
 fn meant<'a>(state: &'a State, spec: &JobSpec, job: JobId, of: &BestRef) -> Option<&'a Job> {
-    let name = of.sweep.parse().ok()?;
-    let named = || state.jobs_named(&spec.namespace, &name).rev();
-    let came = state.jobs.get(&job).map(|job| job.record.created);
-    let by_id = named().find(|sweep| runs_after(spec, &sweep.id().to_string()));
-    by_id.or_else(|| {
-        named()
-            .find(|sweep| sweep.id() != job && came.is_none_or(|came| sweep.record.created <= came))
-    })
+    let record = state.jobs.get(&job).map(Job::record);
+    let is_it = |id: JobId| {
+        record.is_some_and(|r| r.after.contains(&id) || r.waiting_for.contains(&id))
+            || runs_after(spec, &id.to_string())
+    };
+    let awaited = state
+        .jobs_named(&spec.namespace, &of.sweep.parse().ok()?)
+        .rfind(|sweep| is_it(sweep.id()));
+    awaited.or_else(|| state.job_in(&spec.namespace, &of.sweep))
 }
 
 fn runs_after(spec: &JobSpec, text: &str) -> bool {

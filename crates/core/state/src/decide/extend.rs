@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::job_draft::JobDraft;
 use super::{job, submit};
 use crate::job::{aggregate_of, locate};
-use crate::{Change, Job, Reply, Subject, Submission};
+use crate::{Change, Finish, Job, Reply, Subject, Submission};
 
 pub(super) fn extend(
     d: &mut Draft<'_>,
@@ -41,7 +41,11 @@ pub(super) fn extend(
     }
     let mut draft = JobDraft::new(&grown);
     let again = again(&draft, &known.spec, retry, wanted)?;
-    job::reopen(&mut draft, &again, d.now);
+    job::reopen(d.state, &mut draft, &again, d.now);
+    if draft.counts.of(TaskState::Cancelled) > 0 {
+        // It goes on without these, so they are not missed.
+        draft.sweep_mut().finish = Finish::Earlier;
+    }
     if known.record.state.is_final() {
         draft.record_mut().waiting_for = waiting_for;
     }

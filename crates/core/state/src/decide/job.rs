@@ -102,7 +102,7 @@ pub(super) fn retry(
     super::namespace::admit(d.state, &known.spec.namespace, &known.spec.resources, 1)?;
     let aggregate = aggregate_of(&known.spec);
     can_retry(known, aggregate)?;
-    let now = d.now;
+    let (state, now) = (d.state, d.now);
     let Some(job) = d.job(id) else {
         return Ok(Reply::Retried { tasks: 0 });
     };
@@ -121,7 +121,7 @@ pub(super) fn retry(
             format!("job {id} {which}"),
         ));
     }
-    reopen(job, &again, now);
+    reopen(state, job, &again, now);
     job.record_mut().waiting_for = waiting_for;
     let tasks = u32::try_from(again.len()).unwrap_or(u32::MAX);
     let message = format!("{tasks} tasks run again");
@@ -139,7 +139,7 @@ pub(super) fn incomplete(job: &JobDraft<'_>, wanted: bool) -> Vec<u32> {
 }
 
 /// Lets a job go on, with these tasks once more.
-pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
+pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
     let spec = &job.job.spec;
     // The aggregate saw results that are going to change.
     let stale =
@@ -157,7 +157,11 @@ pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
             job.beam_mut(index).stopped = false;
         }
     }
-    choose_anew(job, again);
+    let named = state.job_in(&spec.namespace, spec.name.as_str());
+    if spec.sweep().is_some() && named.is_some_and(|named| named.id() != job.job.id()) {
+        job.sweep_mut().reopened = now;
+    }
+    let message = choose_anew(job, again).unwrap_or_default();
     if job.job.finish() != Finish::No {
         let left_out = job.counts.of(TaskState::Cancelled) > 0;
         job.sweep_mut().finish = if left_out {
@@ -174,24 +178,23 @@ pub(super) fn reopen(job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
         record.started = record.started.filter(|_| spec.budget.is_none());
     }
     record.cancel = None;
-    record.message = String::new();
+    record.message = message;
     record.failure_events = 0;
 }
 
 /// Beams whose points were chosen without a stage that runs again now get others, unless they came far enough to have saved something.
-fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) {
-    let Some(sweep) = job.job.spec.sweep() else {
-        return;
-    };
-    let first = again.iter().find_map(|index| sweep.beam(*index));
-    let Some(end) = first.and_then(|(number, _)| sweep.plan()?.open_beams(number)) else {
-        return;
-    };
-    for index in again.iter().filter(|index| **index >= sweep.task_of(end)) {
+/// Answers what is to be said where some of those have completed.
+fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) -> Option<String> {
+    let sweep = job.job.spec.sweep()?;
+    let (first, _) = again.iter().find_map(|index| sweep.beam(*index))?;
+    let later = sweep.task_of(sweep.plan()?.open_beams(first)?);
+    for index in again.iter().filter(|index| **index >= later) {
         if job.beam(*index).is_some_and(|beam| beam.step == 0) {
             job.beam_mut(*index).chosen = None;
         }
     }
+    let stays = job.tasks_in(&[TaskState::Completed]).last() >= Some(&later);
+    stays.then(|| "later stages were chosen without the beams that ran again, so these were not taken further; a new sweep (--new) would".to_owned())
 }
 
 /// Whether tasks of it may begin anew now.

@@ -102,7 +102,7 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         .replacen(super::objective::NO_BEST, "no best: ", 1);
     if state == JobState::Completed && completed < tasks && record.message.is_empty() {
         record.message = format!(
-            "{} beams were left out when it finished early",
+            "{} beams were left out when it was ended early",
             tasks - completed
         );
     }

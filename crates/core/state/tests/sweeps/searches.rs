@@ -336,7 +336,7 @@ fn a_point_that_is_listed_later_is_all_that_runs() {
 fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     let mut w = World::new(1, 1);
     let job = w.submit(1, search("space: {x: [1, 2]}"));
-    w.ok(Command::FinishSweep { id: job });
+    w.ok(Command::CancelJob { id: job });
     let spec = w
         .job(job)
         .spec()

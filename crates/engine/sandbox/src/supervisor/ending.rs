@@ -207,10 +207,6 @@ impl Supervisor {
             stderr_bytes: run.stream_bytes[1],
             detail: run.trouble.take().unwrap_or_default(),
         };
-        if run.kind == Kind::Sandbox {
-            // Its first process was killed, as that is how sandboxes end.
-            report.exit = exit_status(ended.status);
-        }
         match told {
             State::Ended {
                 status,

@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::Response;
 use prism_spec::{Keep, WireKind};
 use prism_state::{Command, Submission};
-use prism_types::Reason;
+use prism_types::{JobId, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
 use crate::submit;
 
-pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = super::id_of(app, &ask).await?;
+pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
+    let id = super::id_of(app, ask).await?;
     let points = ask
         .query
         .number("points")
@@ -24,7 +22,7 @@ pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
             "expected either ?points=N or a sweep as the body".to_owned(),
         ));
     }
-    let turn = app.reader.lock().await;
+    let _turn = app.reader.lock().await;
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),
         None => {
@@ -75,8 +73,7 @@ pub(crate) async fn extend(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         blobs,
         seed,
     };
-    app.propose(&ask, Command::ExtendSweep { to, retry, wanted })
+    app.propose(ask, Command::ExtendSweep { to, retry, wanted })
         .await?;
-    drop(turn);
-    super::by_id(app, id).await
+    Ok(id)
 }

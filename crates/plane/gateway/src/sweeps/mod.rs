@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-pub(crate) use extend::extend;
-use prism_api::{BeamStatus, BestBeam, ObjectiveView, SweepSummary, SweepView};
+use prism_api::{BeamStatus, BestBeam, ObjectiveView, Op, SweepSummary, SweepView};
 use prism_spec::Direction;
 use prism_state::Job;
 use prism_types::{JobId, Reason, TaskState};
@@ -171,7 +170,10 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 }
 
 pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = jobs::change(app, &ask, true).await?;
+    let id = match ask.route.op {
+        Op::SweepExtend => extend::extend(app, &ask).await?,
+        _ => jobs::change(app, &ask, true).await?,
+    };
     by_id(app, id).await
 }
 

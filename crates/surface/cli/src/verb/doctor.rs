@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use prism_client::Client;
+use prism_api::{NodeView, Op};
+use prism_client::{Ask, Client};
 use prism_runtime::{Capability, ON_DISK};
 use serde_json::{Value, json};
 
@@ -13,6 +14,7 @@ use crate::context::{self, Context};
 use crate::dirs;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Column, Format, Out, Table, human, text};
+use crate::server::typed;
 use crate::settings::{Globals, Target};
 
 /// Say what this machine can do, what is missing, and what is lost without it.
@@ -35,6 +37,8 @@ struct Reach {
     api: String,
     works: bool,
     found: String,
+    /// What its node on this machine lacks: a service may be allowed less than this shell.
+    lacks: Vec<String>,
 }
 
 /// Where root's servers keep their data.
@@ -48,8 +52,7 @@ fn look(dir: &Path) -> Vec<Capability> {
         let there = path.ancestors().find_map(|p| std::fs::metadata(p).ok());
         there.map(|meta| meta.dev())
     };
-    let writable =
-        std::fs::metadata(server).is_ok_and(|m| m.uid() == rustix::process::geteuid().as_raw());
+    let writable = server.is_dir() && dirs::is_writable(server);
     if writable && device(server) != device(dir) {
         let there = prism_sandbox::probe(server)
             .into_iter()
@@ -58,7 +61,7 @@ fn look(dir: &Path) -> Vec<Capability> {
         match (there, at) {
             (Some(there), Some(at)) if there.works && !all[at].works => {
                 all[at].name = "run-on-disk".to_owned();
-                all[at].lost = "without a server, `prismctl run` has no sandboxes with `resources.disk`; XDG_STATE_HOME names another place for it".to_owned();
+                all[at].lost = "without a server, `prismctl run` has no sandboxes with `resources.disk`; XDG_STATE_HOME, set for that command alone, names another place".to_owned();
                 all.insert(at, there);
             }
             (Some(there), at) => all.insert(at.map_or(all.len(), |at| at + 1), there),
@@ -76,10 +79,11 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     let host = host();
     // Where `run` keeps its data: what works depends on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let capabilities = tokio::task::spawn_blocking(move || look(&dir))
+    let mut capabilities = tokio::task::spawn_blocking(move || look(&dir))
         .await
         .map_err(|e| Failure::defect(format!("the look at this machine broke off: {e}")))?;
     let (contexts, file_trouble) = contexts(globals).await;
+    capabilities.extend(only_of_servers(&capabilities, &contexts));
     let missing = capabilities.iter().any(|c| c.required && !c.works);
     if out.format == Format::Table {
         out.table(&host_table(&host))?;
@@ -178,6 +182,10 @@ async fn reach(name: String, context: Context) -> Reach {
         }
         Err(e) => Err(e.to_string()),
     };
+    let lacks = match &client {
+        Ok(client) if context::answers_here(&context.api) => lacks_here(client).await,
+        _ => Vec::new(),
+    };
     let found = match client {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
@@ -192,9 +200,43 @@ async fn reach(name: String, context: Context) -> Reach {
     Reach {
         name,
         api: context.api,
+        lacks,
         works: found.is_ok(),
         found: found.unwrap_or_else(|e| e),
     }
+}
+
+/// What the nodes of a cluster that are on this machine lack, each beginning with the name of its check.
+pub async fn lacks_here(client: &Client) -> Vec<String> {
+    let nodes = client.ask(Ask::new(Op::NodeList)).await.unwrap_or_default();
+    let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    let here = nodes
+        .into_iter()
+        .filter_map(|node| node.facts)
+        .filter(|facts| facts.hostname == host);
+    here.flat_map(|facts| facts.sandbox).collect()
+}
+
+/// What a server lacks and this shell does not.
+fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability> {
+    let each = contexts.iter().flat_map(|c| {
+        c.lacks
+            .iter()
+            .filter_map(move |lack| Some((c, lack.split_once(": ")?)))
+    });
+    let new = each.filter(|(_, (name, _))| !all.iter().any(|c| c.name == *name && !c.works));
+    new.map(|(context, (name, lost))| Capability {
+        name: format!("server-{name}"),
+        works: false,
+        found: format!("at the server of the context {}", context.name),
+        lost: lost.to_owned(),
+        required: name == "sandbox",
+    })
+    .collect()
 }
 
 fn status(c: &Capability) -> &'static str {

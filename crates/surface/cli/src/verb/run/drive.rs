@@ -84,6 +84,16 @@ impl Drive<'_> {
                     .await?;
             }
         }
+        self.extend_or_submit(&runs, new, alone).await
+    }
+
+    /// Extends an earlier sweep where the file has no `runs` of its own yet, or starts one.
+    async fn extend_or_submit(
+        &self,
+        runs: &[JobView],
+        new: bool,
+        alone: bool,
+    ) -> Result<String, Failure> {
         let others = match runs.is_empty() {
             true => {
                 self.sweeps_of_name(if alone { 1 } else { super::earlier::TRIED })

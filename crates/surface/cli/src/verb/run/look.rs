@@ -180,6 +180,9 @@ async fn change(
 ) -> Done {
     let done = afterwards(home, share, out, async |server| {
         let done = work(server).await;
+        if matches!(done, Ok(Exit::Interrupted)) {
+            crate::verb::job::interruptible(super::grace::end_tasks(server, out)).await?;
+        }
         keep(home, server).await;
         done
     });

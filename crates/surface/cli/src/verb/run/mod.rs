@@ -4,6 +4,7 @@ mod by_hand;
 mod drive;
 mod earlier;
 mod embedded;
+mod grace;
 mod home;
 mod look;
 mod offer;
@@ -28,6 +29,7 @@ use crate::settings::Globals;
 use crate::spec_file;
 use drive::Drive;
 pub use earlier::settle_after;
+pub use grace::take_work;
 use home::{Home, Lock};
 pub use look::{Visit, all, has_any, has_run, of_last};
 
@@ -86,9 +88,9 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
         _ => None,
     };
     if let Some(server) = place
-        && let Some(exit) = on_server(&server, (&submission, &home), &digest, args, out).await?
+        && reach::suits(&server, &submission.spec, out).await
     {
-        return Ok(exit);
+        return on_server(&server, (&submission, &home), &digest, args, out).await;
     }
     let is_settled = submission.spec.after.is_empty();
     settle_after(&mut submission.spec)?;
@@ -114,14 +116,13 @@ fn digest(submission: &Submission) -> String {
     hash.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// `None` where that is a throw-away node which can make no sandboxes: here it runs all the same.
 async fn on_server(
     server: &Server,
     (submission, home): (&Submission, &Home),
     digest: &str,
     args: &RunArgs,
     out: &Out,
-) -> Result<Option<Exit>, Failure> {
+) -> Done {
     let origin = args.what.origin();
     let drive = Drive {
         server,
@@ -134,14 +135,8 @@ async fn on_server(
         unseen: &|id| home.is_watched(id),
     };
     let id = drive.start(args.new, false).await?;
-    match job::never(&id, server).await {
-        Some(why) if server.target().may_be_gone() && why.contains("can make no sandbox") => {
-            drive.cancel(&id).await?;
-            out.note("the node of `prismd dev` can make no sandboxes; running here instead");
-            return Ok(None);
-        }
-        Some(why) => out.note(&format!("{why}; --local runs it without the server")),
-        None => {}
+    if let Some(why) = job::never(&id, server).await {
+        out.note(&format!("{why}; --local runs it without the server"));
     }
     home.watch(&id);
     let over = interruptible(drive.until_over(&id)).await;
@@ -152,14 +147,14 @@ async fn on_server(
         Some(had_all) => {
             let shown = result::show(server, (submission, &origin), &id, out).await;
             home.unwatch();
-            shown.map(|exit| Some(unless_lost(exit, had_all)))
+            shown.map(|exit| unless_lost(exit, had_all))
         }
         None => {
             out.note(&format!(
                 "no longer watching; it goes on at {}. Watch it again with the same command; end it with: prismctl job cancel {id}",
                 server.address()
             ));
-            Ok(Some(Exit::Interrupted))
+            Ok(Exit::Interrupted)
         }
     }
 }
@@ -230,11 +225,7 @@ async fn here(
     let server = node.server(out)?;
     let origin = args.what.origin();
     let worked = interruptible(async {
-        let line = command_line()
-            .skip(1)
-            .skip_while(|word| word != "run")
-            .skip(1);
-        let words = resume_command(line);
+        let words = own_words();
         home.mark_unfinished(&words)?;
         home.note_sweep(&words, &submission.spec);
         let drive = Drive {
@@ -248,6 +239,7 @@ async fn here(
             unseen: &|_| unseen,
         };
         let id = drive.start(args.new, true).await?;
+        grace::take_work(&server).await?;
         home.note_job(&submission.spec.name, &id);
         look::keep(home, &server).await;
         let had_all = tokio::select! {
@@ -260,7 +252,10 @@ async fn here(
         shown.map(|exit| unless_lost(exit, had_all))
     })
     .await;
-    // Asked a second time, it does not wait for the node to end in order: the data is safe without.
+    if matches!(worked, Ok(None)) {
+        interruptible(grace::end_tasks(&server, out)).await?;
+    }
+    // Asked once more, it does not wait for the node to end in order: the data is safe without.
     let ended = interruptible(async {
         match &worked {
             Ok(Some(_)) => offer.close().await,
@@ -316,6 +311,16 @@ fn saved(submission: &Submission) -> String {
     format!(
         "interrupted; the run is saved. Go on with{input}:\n  {}",
         resume_command(command_line())
+    )
+}
+
+/// The command line after `run`.
+fn own_words() -> String {
+    resume_command(
+        command_line()
+            .skip(1)
+            .skip_while(|word| word != "run")
+            .skip(1),
     )
 }
 

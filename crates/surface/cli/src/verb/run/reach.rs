@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use prism_client::ClientError;
+use prism_spec::{ANYHOW, IsolationSpec, JobSpec};
 use prism_types::Reason;
 
+use super::{Visit, has_run};
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::Server;
@@ -48,6 +50,27 @@ pub async fn reachable(
         return Server::new(&target, globals.patience(), out).map(Some);
     }
     Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
+}
+
+/// Whether to run there: not on a throw-away node that can make no sandbox for it. Says so where what it builds on ran without the server.
+pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
+    if server.target().may_be_gone() && spec.isolation == IsolationSpec::Sandbox {
+        let lacks = crate::verb::doctor::lacks_here(server.client()).await;
+        if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) {
+            out.note("the node of `prismd dev` can make no sandboxes; running here instead");
+            return false;
+        }
+    }
+    let before = spec
+        .after
+        .iter()
+        .map(|name| name.trim_start_matches(ANYHOW));
+    for name in before.chain(spec.sweep().map(|_| spec.name.as_str())) {
+        if has_run(name, Visit::Look) && !server.has_job(name).await {
+            out.note(&format!("{name} ran on this machine without the server, which has nothing of it; --local goes on from that"));
+        }
+    }
+    true
 }
 
 /// What is at the address of a node that is gone; nothing when the answer is that node's own.

@@ -105,7 +105,9 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
     if !view.status.is_final() && view.status != SandboxState::Running && wait {
         let id = view.id;
         if let Some(why) = crate::verb::job::never(&id.to_string(), server).await {
-            let failure = Failure::defect(format!("sandbox {id} has not started: {why}"));
+            let failure = Failure::defect(format!(
+                "sandbox {id} waits, and nothing was started: {why}"
+            ));
             return Err(failure
                 .because(prism_types::Reason::NoPlacement, "")
                 .next(format!("give it up with: prismctl sandbox rm {id}")));

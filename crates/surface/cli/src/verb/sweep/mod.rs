@@ -206,6 +206,9 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
         out.print(&format!("{id}\n"))?;
         return Ok(Exit::Ok);
     }
+    if server.is_embedded {
+        super::run::take_work(server).await?;
+    }
     let mut follow = job::Follow::new(out);
     let over = job::interruptible(follow.until_over(server, &id, job::LOOK_MIN)).await?;
     drop(follow);

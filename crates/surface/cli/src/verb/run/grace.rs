@@ -1,0 +1,64 @@
+//! Ctrl-C without a server. The node is drained, so that tasks have their grace to save their work, and are the first to go on.
+
+use std::time::Duration;
+
+use prism_api::{DrainBody, NodeView, Op};
+use prism_client::Ask;
+
+use crate::exit::Failure;
+use crate::output::Out;
+use crate::server::{Server, typed};
+
+const LOOK: Duration = Duration::from_millis(20);
+/// Looks after which people are told what is waited for.
+const TOLD_AFTER: u32 = 50;
+
+async fn nodes(server: &Server) -> Result<Vec<NodeView>, Failure> {
+    typed(&server.ask(Ask::new(Op::NodeList)).await?["items"])
+}
+
+/// Ends what runs, and waits until it is over, which its grace bounds. Where the node cannot do so, as on a full disk, they end with it.
+pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
+    let drained = async {
+        for node in nodes(server).await? {
+            let body = DrainBody {
+                deadline: Some("0".to_owned()),
+            };
+            let ask = Ask::new(Op::NodeDrain).at(node.name).json(&body);
+            server.ask(ask.patient(Duration::from_secs(3))).await?;
+        }
+        let has_work = |node: &NodeView| {
+            node.drain
+                .as_ref()
+                .is_some_and(|drain| drain.phase != "done")
+        };
+        let mut looks = 0;
+        while nodes(server).await?.iter().any(has_work) {
+            looks += 1;
+            if looks == TOLD_AFTER {
+                out.note("tasks have their grace to save their work; Ctrl-C again ends them now");
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        Ok::<(), Failure>(())
+    };
+    if let Err(e) = drained.await {
+        out.detail(e.message());
+    }
+    Ok(())
+}
+
+/// Lets a node that was drained so take work again.
+///
+/// # Errors
+/// What it says.
+pub async fn take_work(server: &Server) -> Result<(), Failure> {
+    for node in nodes(server)
+        .await?
+        .into_iter()
+        .filter(|node| node.drain.is_some())
+    {
+        server.ask(Ask::new(Op::NodeUncordon).at(node.name)).await?;
+    }
+    Ok(())
+}

@@ -6,7 +6,7 @@ use crate::expand::filled;
 use crate::job::{JobSpec, Work};
 use crate::placeholder::{fill, names};
 use crate::results::BeamRow;
-use crate::values::{get, plain, values};
+use crate::values::{get, lifted, plain, values};
 
 /// Between the sweep and what is wanted of it.
 pub(crate) const BEST: &str = ".best.";
@@ -82,7 +82,9 @@ impl BestRef {
                 self.sweep
             )
         })?;
-        let field = |object: &str, name: &str| get(&values(object), name).map(plain);
+        let field = |object: &str, name: &str| {
+            get(&values(&lifted(object.to_owned(), name)), name).map(plain)
+        };
         let found = field(&best.point, &self.name).or_else(|| match &*self.name {
             "index" => Some(best.index.to_string()),
             "runner" => Some(best.runner.clone()),

@@ -268,6 +268,9 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                     changed = changed.changed() => if changed.is_ok() { continue },
                     () = app.stop.cancelled() => {}
                 }
+                // Whoever follows would take the refusal below for the end of the task.
+                let why = "the server stops, and the task is not over";
+                return Err(Refusal::new(Reason::NotLeader, why).retryable());
             }
             return Err(Refusal::new(
                 Reason::WrongState,

@@ -107,3 +107,23 @@ fn mistakes_are_named() {
         assert!(told.contains(said), "{told}");
     }
 }
+
+#[test]
+fn nested_fields_are_columns_and_a_best_that_was_stopped_is_told_as_such() {
+    let place = Place::new();
+    let script = r#"say acc $X; [ $X = 3 ] || sleep 600; say acc '1, "val": {"loss": 7}'"#;
+    let more = "space: {x: [3, 2]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
+    let told = place
+        .ctl(&["run", &written(&place, script, more), "-o", "csv"])
+        .expect(0);
+    assert!(
+        told.stdout.starts_with("index,x,status,acc,val.loss,"),
+        "{}",
+        told.stdout
+    );
+    assert!(
+        told.stderr.contains("ran to their end beam 0 is best"),
+        "{}",
+        told.stderr
+    );
+}

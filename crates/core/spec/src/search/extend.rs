@@ -204,18 +204,47 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let has = |(name, d): &(String, Dimension)| {
         new.space
             .iter()
-            .any(|(n, wide)| n == name && covers(wide, d))
+            .any(|(n, wide)| n == name && (wide == d || covers(wide, d)))
     };
-    // A wider space needs points to be searched with.
-    let is_wider = old.space.len() == new.space.len()
-        && old.space.iter().all(has)
-        && is.point_count() > was.point_count();
-    let is_own = (old.space == new.space || is_wider)
-        && (was.seed, &was.conditions) == (is.seed, &is.conditions);
-    match is_own || keep == Keep::Others {
-        true => Ok(()),
-        false => Err("the file has another space or seed".to_owned()),
-    }
+    let condition = |plan: &Plan, name: &str| {
+        plan.conditions
+            .iter()
+            .find(|c| c.parameter == name)
+            .cloned()
+    };
+    let before = |name: &str| {
+        old.space
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, d)| d)
+    };
+    let is_new = |(name, among): &(String, Vec<String>)| {
+        before(name).is_none_or(|d| among.iter().all(|value| d.unit_of(value).is_none()))
+    };
+    // A new parameter is one that no earlier point would have.
+    let fits = |(name, _): &(String, Dimension)| match before(name) {
+        Some(_) => condition(&was, name) == condition(&is, name),
+        None => {
+            condition(&is, name).is_some_and(|c| c.otherwise.is_none() && c.when.iter().any(is_new))
+        }
+    };
+    let other = old
+        .space
+        .iter()
+        .find(|one| !has(one))
+        .or_else(|| new.space.iter().find(|one| !fits(one)));
+    let why = match other {
+        _ if keep == Keep::Others => return Ok(()),
+        Some((name, _)) => format!("the file's space lacks earlier points, by its {name}"),
+        None if was.seed != is.seed => "the file has another seed".to_owned(),
+        None if old.space != new.space && is.point_count() <= was.point_count() => {
+            "the file has a wider space and no more points to search it with".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(format!(
+        "{why} (`prismctl sweep extend` with a larger search goes on all the same)"
+    ))
 }
 
 fn covers(wide: &Dimension, narrow: &Dimension) -> bool {

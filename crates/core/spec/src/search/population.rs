@@ -86,14 +86,14 @@ impl Population {
 
 fn moved(dimension: &Dimension, value: Option<&str>, random: &mut Random) -> Option<String> {
     let unit = dimension.unit_of(value?)?;
-    // At least to a neighbour, and away from an end that it is at.
+    // Of single values at least to a neighbour, and away from an end that it is at.
     let least = match dimension {
         Dimension::Choice(_) | Dimension::Range { .. } => 1.0 / dimension.grid_len() as f64,
         _ => 0.0,
     };
     let step = MOVE * (2.0 * random.unit() - 1.0);
     let step = step.abs().max(least).copysign(step);
-    let is_inside = (0.0..=1.0).contains(&(unit + step));
-    let to = (if is_inside { unit + step } else { unit - step }).clamp(0.0, 1.0);
+    let turns = least > 0.0 && !(0.0..=1.0).contains(&(unit + step));
+    let to = (if turns { unit - step } else { unit + step }).clamp(0.0, 1.0);
     (dimension.is_ordered() && random.unit() >= ANEW).then(|| dimension.at_unit(to))
 }

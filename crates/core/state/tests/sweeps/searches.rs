@@ -356,3 +356,14 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     });
     assert_eq!(run(&mut w, job), [[1, 2]]);
 }
+
+#[test]
+fn a_bayesian_search_goes_on_with_a_parameter_that_no_earlier_point_has() {
+    let old = search("space: {opt: [adam, rms]}\nsearch: {bayes: 2}");
+    for (when, goes_on) in [("sgd", true), ("rms", false)] {
+        let new = search(&format!(
+            "space: {{opt: [adam, rms, sgd], m: {{uniform: [0, 1], when: {{opt: {when}}}}}}}\nsearch: {{bayes: 4}}"
+        ));
+        assert_eq!(old.extended(&new, Keep::OnlyItsOwn).is_ok(), goes_on);
+    }
+}

@@ -166,10 +166,12 @@ impl Drive<'_> {
     pub async fn cancel(&self, id: &str) -> Result<(), Failure> {
         match self.server.ask(Ask::new(Op::JobCancel).at(id)).await {
             Err(e) if e.reason() != Some(Reason::WrongState) => Err(e),
-            _ => Follow::unseen()
-                .until_over(self.server, id, self.often)
-                .await
-                .map(drop),
+            _ => {
+                while !self.server.client().jobs().get(id).await?.status.is_final() {
+                    tokio::time::sleep(self.often).await;
+                }
+                Ok(())
+            }
         }
     }
 

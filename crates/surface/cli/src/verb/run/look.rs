@@ -168,7 +168,12 @@ async fn run_on(
         .take_share(&spec, prism_node::capacity(&home.dir), out)
         .await;
     home.mark_unfinished(&file)?;
-    change(home, share, out, work).await
+    let done = change(home, share, out, work).await;
+    if let (Ok(_), Some((id, _))) = (&done, home.job()) {
+        // Its name means it again.
+        home.note_job(&spec.name, &id);
+    }
+    done
 }
 
 /// Changes a run that is marked as unfinished, and keeps how it stands then.

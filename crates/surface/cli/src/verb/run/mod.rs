@@ -107,6 +107,21 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     here(&home, &submission, &digest, args, out).await
 }
 
+/// Keeps whether the result of a sweep on a server is yet to be shown, which `run` of its file does then instead of starting anew.
+pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
+    let digest = sweep["labels"][job::RUN_LABEL].as_str();
+    let digest =
+        digest.filter(|text| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit()));
+    match (
+        digest.and_then(|digest| Home::of(digest).ok()),
+        sweep["id"].as_str(),
+    ) {
+        (Some(home), Some(id)) if is_unseen => home.watch(id),
+        (Some(home), _) => home.unwatch(),
+        (None, _) => {}
+    }
+}
+
 /// What a run is recognised by: everything that is submitted, contents of files included.
 fn digest(submission: &Submission) -> String {
     let mut same = submission.clone();

@@ -145,7 +145,12 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             }
             let answer = server.ask(ask).await?;
             out.note(&extended(&typed(&answer)?));
-            return until_over(&answer, detach, server, out).await;
+            super::run::note_unseen(&answer, !server.is_embedded);
+            let exit = until_over(&answer, detach, server, out).await?;
+            if !detach && exit != Exit::Interrupted {
+                super::run::note_unseen(&answer, false);
+            }
+            return Ok(exit);
         }
         SweepCommand::Cancel { sweep } => {
             let answer = server.ask(Ask::new(Op::SweepCancel).at(sweep)).await?;

@@ -18,6 +18,10 @@ pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
 }
 
 pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
+    let mut sweep: SweepView = typed(answer)?;
+    if let Some(doubt) = stopped_best(&sweep) {
+        out.note(&doubt);
+    }
     if !matches!(out.format, Format::Table | Format::Csv) {
         if *shown != ShownArgs::default() {
             return Err(Failure::usage(
@@ -26,7 +30,13 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
         }
         return out.doc(answer, Table::fields);
     }
-    let sweep: SweepView = typed(answer)?;
+    let results = sweep.completed.iter_mut().map(|beam| &mut beam.result);
+    for result in results
+        .chain(sweep.pending.iter_mut().map(|beam| &mut beam.metrics))
+        .flatten()
+    {
+        flatten(result);
+    }
     let beams = Beams::of(&sweep, shown)?;
     if out.format == Format::Csv {
         // What has no place among rows of beams.
@@ -53,6 +63,53 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
         ]);
     }
     out.table(&fields)
+}
+
+/// Gives what lies deeper in a result columns such as `val.loss`.
+fn flatten(result: &mut Value) {
+    let Value::Object(fields) = result else {
+        return;
+    };
+    for (name, mut value) in std::mem::take(fields) {
+        flatten(&mut value);
+        match value {
+            Value::Object(deeper) => {
+                for (inner, value) in deeper {
+                    fields.entry(format!("{name}.{inner}")).or_insert(value);
+                }
+            }
+            value => drop(fields.insert(name, value)),
+        }
+    }
+}
+
+/// Says so where the best was stopped while others ran to their end: models that overfit end worse than they begin.
+fn stopped_best(sweep: &SweepView) -> Option<String> {
+    let (best, objective) = (sweep.best.as_ref()?, sweep.objective.as_ref()?);
+    sweep
+        .completed
+        .iter()
+        .find(|b| b.index == best.index && b.status == BeamStatus::EarlyStopped)?;
+    let done = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status == BeamStatus::Done);
+    let valued = done.filter_map(|b| {
+        Some((
+            super::beams::number(b.result.as_ref()?.get(&objective.metric)?)?,
+            b.index,
+        ))
+    });
+    let sign = if objective.direction == "minimize" {
+        1.0
+    } else {
+        -1.0
+    };
+    let (value, beam) = valued.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
+    Some(format!(
+        "the best beam was stopped early; of those that ran to their end beam {beam} is best, with {}={value}",
+        objective.metric
+    ))
 }
 
 /// The result of its aggregate, or why there is none.
@@ -192,7 +249,13 @@ fn fields(sweep: &SweepView) -> Table {
             job::best(best, sweep.objective.as_ref()).trim_start_matches("best "),
         ]);
     }
-    for r in sweep.results.iter().flatten() {
+    // With a space the table has them, each with its point.
+    for r in sweep
+        .results
+        .iter()
+        .flatten()
+        .filter(|_| sweep.parameters.is_empty())
+    {
         let output = r.output.as_ref().map_or_else(|| r.status.clone(), compact);
         t.row([&format!("runner {}", r.runner), &output]);
     }

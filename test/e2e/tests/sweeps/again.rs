@@ -170,3 +170,28 @@ fn an_interrupted_sweep_shows_what_it_has_and_can_finish_with_that() {
         .json();
     assert_eq!(each(&sweep, "/status"), json!(["done", "cancelled"]));
 }
+
+#[test]
+fn a_job_after_a_group_goes_on_as_long_as_the_best_is_the_same() {
+    let (alone, server) = (Place::new(), Server::start());
+    for place in [&alone, &server.place] {
+        let next = place.write(
+            "next.yaml",
+            "job: next\nafter: [models]\narray: 2\ncommand: echo {s.best.x}; exit {index}",
+        );
+        let [first, same, other] = ["[2]", "[2, 1]", "[2, 1, 3]"].map(|values| {
+            run(
+                place,
+                &written(
+                    place,
+                    "say acc $X",
+                    &format!("group: models\nspace: {{x: {values}}}"),
+                ),
+                0,
+            );
+            run(place, &next, 3)["id"].take()
+        });
+        assert!(first == same && same != other, "{first} {same} {other}");
+        assert_eq!(place.ctl(&["job", "logs", "next"]).stdout, "3\n");
+    }
+}

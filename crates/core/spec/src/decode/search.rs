@@ -7,7 +7,7 @@ use crate::limits::{self, LEARNED_MAX};
 use crate::points::Space;
 use crate::search::{Hyperband, Method, Plan, Population};
 use crate::sweep::{Dimension, Search};
-use crate::values::object;
+use crate::values::{get, object, values};
 
 const WHAT: &str = "grid, or {random: N, seed: S}, {list: [...]}, {bayes: N}, {hyperband: {resource, max}} or {population: {size, generations}}";
 const DRAWING: [&str; 4] = ["random", "bayes", "hyperband", "population"];
@@ -79,11 +79,39 @@ fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
             seed: plan.seed,
         }),
         _ => {
+            spelt_alike(&plan, space)?;
             plan.list(space)?;
             takes_list(&plan, space)?;
             Ok(Search::Planned(Box::new(plan)))
         }
     }
+}
+
+/// Refuses a listed number that would miss a condition only by how it is written.
+fn spelt_alike(plan: &Plan, space: &Space) -> Result<(), String> {
+    let number = |text: &str| text.parse::<f64>().ok();
+    for point in plan.given.iter().map(|point| values(point)) {
+        for (name, among) in plan.conditions.iter().flat_map(|c| &c.when) {
+            let Some(value) = get(&point, name)
+                .filter(|v| number(v).is_some() && among.iter().all(|one| one != v))
+            else {
+                continue;
+            };
+            // `3.1` beside `3.10` is meant.
+            let is_choice = space.iter().any(|(n, d)| {
+                n == name && matches!(d, Dimension::Choice(_)) && d.unit_of(value).is_some()
+            });
+            if let Some(other) = among
+                .iter()
+                .find(|one| number(one) == number(value) && !is_choice)
+            {
+                return Err(format!(
+                    "the list has {name}: {value} and `when` has {other}: write both alike"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether a search that draws can begin with the points that the file lists.

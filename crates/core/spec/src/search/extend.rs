@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::listing::Listing;
-use super::{Method, Plan};
+use super::{Condition, Method, Plan};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
 use crate::values::identity;
@@ -221,9 +221,17 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let is_new = |(name, among): &(String, Vec<String>)| {
         before(name).is_none_or(|d| among.iter().all(|value| d.unit_of(value).is_none()))
     };
+    // What a condition says of the earlier points.
+    let of_old = |mut condition: Condition| {
+        for (name, among) in &mut condition.when {
+            among.retain(|value| before(name).is_none_or(|d| d.unit_of(value).is_some()));
+            among.sort();
+        }
+        condition
+    };
     // A new parameter is one that no earlier point would have.
     let fits = |(name, _): &(String, Dimension)| match before(name) {
-        Some(_) => condition(&was, name) == condition(&is, name),
+        Some(_) => condition(&was, name).map(of_old) == condition(&is, name).map(of_old),
         None => {
             condition(&is, name).is_some_and(|c| c.otherwise.is_none() && c.when.iter().any(is_new))
         }
@@ -254,6 +262,7 @@ fn covers(wide: &Dimension, narrow: &Dimension) -> bool {
     };
     match narrow {
         Dimension::Choice(values) => values.iter().all(has),
+        _ if matches!(wide, Dimension::Choice(_)) => false,
         _ => has(&narrow.at_unit(0.0)) && has(&narrow.at_unit(1.0)),
     }
 }

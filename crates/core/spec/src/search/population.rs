@@ -63,6 +63,10 @@ impl Population {
                 }
             }
         };
+        // An extension may have changed the space.
+        if parent.is_some() && c.plan.revision > 0 {
+            point = fitted(c, &point, random);
+        }
         let parents = parent.and_then(|parent| c.history.get(&parent));
         let before_it =
             parents.and_then(|p| get(&values(&p.point), GENERATION)?.parse::<u32>().ok());
@@ -82,6 +86,18 @@ impl Population {
             }
         })
     }
+}
+
+/// A point with the nearest values that the space has.
+fn fitted(c: &Chooser<'_>, point: &Values, random: &mut Random) -> Values {
+    c.plan.complete(c.space, Vec::new(), |n, dimension| {
+        let value = get(point, &c.space[n].0);
+        match value.and_then(|value| Some((value, dimension.unit_of(value)?))) {
+            Some((value, 0.0..=1.0)) => value.to_owned(),
+            Some((_, unit)) => dimension.at_unit(unit.clamp(0.0, 1.0)),
+            None => dimension.draw(random),
+        }
+    })
 }
 
 fn moved(dimension: &Dimension, value: Option<&str>, random: &mut Random) -> Option<String> {

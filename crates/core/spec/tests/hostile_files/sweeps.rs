@@ -23,6 +23,10 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
         "space: {lr: [1], LR: [2]}",
         &["space.LR", "differs from lr only by case"],
     ),
+    (
+        "space: {y: {choice: [1], when: {x: 0}}}\nsearch: {list: [{x: 0.0}]}",
+        &["write both alike"],
+    ),
     ("space: {x: []}", &["space.x", "nothing to choose from"]),
     (
         "space: {x: {log_range: [1, 9]}}",

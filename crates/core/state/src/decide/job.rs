@@ -194,7 +194,7 @@ fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) -> Option<String> {
         }
     }
     let stays = job.tasks_in(&[TaskState::Completed]).last() >= Some(&later);
-    stays.then(|| "later stages were chosen without the beams that ran again, so these were not taken further; a new sweep (--new) would".to_owned())
+    stays.then(|| "later stages were chosen without the beams that ran again, so these were not taken further; start anew with --new to give them their chance".to_owned())
 }
 
 /// Whether tasks of it may begin anew now.

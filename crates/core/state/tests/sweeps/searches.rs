@@ -367,3 +367,36 @@ fn a_bayesian_search_goes_on_with_a_parameter_that_no_earlier_point_has() {
         assert_eq!(old.extended(&new, Keep::OnlyItsOwn).is_ok(), goes_on);
     }
 }
+
+#[test]
+fn a_condition_may_gain_a_value_that_is_new() {
+    let with = |more: &str, points| {
+        search(&format!(
+            "space: {{opt: [adam, sgd{more}], m: {{uniform: [0, 1], when: {{opt: [sgd{more}]}}}}}}\nsearch: {{bayes: {points}}}"
+        ))
+    };
+    let longer = with("", 2).extended(&with(", rms", 4), Keep::OnlyItsOwn);
+    assert_eq!(longer.unwrap().task_count(), 4);
+}
+
+#[test]
+fn later_generations_keep_to_the_space_of_an_extension() {
+    let with = |space: &str, generations| {
+        search(&format!(
+            "space: {space}\nsearch: {{population: {{size: 2, generations: {generations}}}}}\nvolumes: [/saved]\ncheckpoints: saved"
+        ))
+    };
+    let mut w = with_volumes();
+    let job = w.submit(1, with("{x: {uniform: [5, 6]}, batch: 32}", 1));
+    run(&mut w, job);
+    extend(&mut w, job, |spec| {
+        spec.extended(&with("{x: {uniform: [0, 1]}, batch: 64}", 2), Keep::Others)
+    });
+    run(&mut w, job);
+    for point in [2, 3].map(|beam| point(&w, job, beam)) {
+        assert!(
+            point["batch"] == 64 && point["x"].as_f64().unwrap() <= 1.0,
+            "{point}"
+        );
+    }
+}

@@ -199,10 +199,8 @@ impl Drive<'_> {
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
             return Ok(false);
         }
-        if let Some(sweep) = self.changed_since(last).await {
-            self.out.note(&format!(
-                "starting anew: {sweep} has run since, and may have another best"
-            ));
+        if !super::after::has_same_best(self.server, &self.submission.spec, &id).await? {
+            self.out.note("starting anew: the best of what it runs after is not the one that its last run had");
             return Ok(false);
         }
         let again = last.counts.total - last.counts.completed;
@@ -223,25 +221,6 @@ impl Drive<'_> {
             Err(e) if e.reason().is_some() => Ok(false),
             Err(e) => Err(e),
         }
-    }
-
-    /// A sweep whose best the file wants, and that was not over yet when a run of the file began.
-    async fn changed_since(&self, run: &JobView) -> Option<String> {
-        for of in self.submission.spec.best_refs() {
-            let ask = Ask::new(Op::JobGet)
-                .at(&*of.sweep)
-                .query("namespace", &run.namespace);
-            let sweep = self
-                .server
-                .ask(ask)
-                .await
-                .and_then(|answer| typed::<JobView>(&answer));
-            let began = run.started.unwrap_or(run.created);
-            if sweep.is_ok_and(|sweep| sweep.finished.is_none_or(|end| end > began)) {
-                return Some(of.sweep);
-            }
-        }
-        None
     }
 
     /// Starts one after the `last`. Sent twice, it is the same one.

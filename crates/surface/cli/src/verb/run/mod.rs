@@ -1,5 +1,6 @@
 //! `run FILE`: a job or sweep from its file to its result, on the server that is known or on an embedded node.
 
+mod after;
 mod by_hand;
 mod drive;
 mod earlier;
@@ -27,8 +28,8 @@ use crate::output::{Out, human};
 use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
+pub use after::settle_after;
 use drive::Drive;
-pub use earlier::settle_after;
 pub use grace::take_work;
 use home::{Home, Lock};
 pub use look::{Visit, all, has_any, has_run, of_last};

@@ -116,10 +116,8 @@ pub enum Command {
     ExtendSweep {
         /// The sweep's id, its next spec, and the contents of files that are new.
         to: Submission,
-        /// Whether what did not complete runs again too.
-        retry: bool,
-        /// Beams that run if they were cancelled, in order.
-        wanted: Vec<u32>,
+        /// What becomes of the beams that did not complete.
+        incomplete: Incomplete,
     },
     /// Places nothing more of a job.
     PauseJob {
@@ -399,6 +397,17 @@ pub struct Submission {
     pub blobs: Vec<(String, Arc<[u8]>)>,
     /// Seed of its jitter.
     pub seed: u64,
+}
+
+/// What an extension does with the beams that did not complete.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Incomplete {
+    /// Whether those that failed run again.
+    pub retry: bool,
+    /// Beams that run if they were cancelled, in order.
+    pub wanted: Vec<u32>,
+    /// Beams that the file before had and this one has not: left out if they failed.
+    pub dropped: Vec<u32>,
 }
 
 /// Where things shall run.

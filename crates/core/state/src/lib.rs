@@ -41,8 +41,8 @@ pub use codec::{
     Corrupt, KeyValue, decode_blob, decode_event, decode_meta, decode_results, encode_batch,
 };
 pub use command::{
-    Command, IdempotencyKey, Join, METRIC_LINE_MAX, Metric, Placement, Plan, Proposal, RESULT_MAX,
-    Registration, STDERR_TAIL_MAX, SandboxStatus, ServerSeen, Submission, TaskResult,
+    Command, IdempotencyKey, Incomplete, Join, METRIC_LINE_MAX, Metric, Placement, Plan, Proposal,
+    RESULT_MAX, Registration, STDERR_TAIL_MAX, SandboxStatus, ServerSeen, Submission, TaskResult,
 };
 pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,

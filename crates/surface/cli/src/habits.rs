@@ -1,6 +1,6 @@
-//! What a job expects of `xargs`, Slurm or HyperQueue and does not get here. It would complete with a wrong result, so this is said first.
+//! What a job expects of `xargs`, Slurm, HyperQueue or W&B and does not get here. It would complete with a wrong result, so this is said first.
 
-use prism_spec::{Submission, Work};
+use prism_spec::{JobSpec, Submission, SweepWork, Work};
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
@@ -23,7 +23,10 @@ const VARIABLES: &[(&str, &str)] = &[
 pub fn doubts(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
-        return Vec::new();
+        return spec
+            .sweep()
+            .map(|sweep| of_sweep(spec, sweep))
+            .unwrap_or_default();
     };
     let line = command.join(" ");
     let scripts = spec.files.iter().filter(|file| line.contains(&file.path));
@@ -43,4 +46,26 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
         doubts.push("the command does not use the lines of the list, and they are not added to it: write {item} where one belongs".to_owned());
     }
     doubts
+}
+
+/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults.
+fn of_sweep(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
+    let words = sweep.runners.iter().flat_map(|runner| &runner.command);
+    let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
+    let goes_on = |c: char| c.is_alphanumeric() || c == '_';
+    let is_used = |name: &str| {
+        line.contains(&format!("${{{name}}}"))
+            || line
+                .split(&format!("${name}"))
+                .skip(1)
+                .any(|rest| !rest.starts_with(goes_on))
+    };
+    let is_set = |name: &str| {
+        spec.env.contains_key(name)
+            || line.contains(&format!("{name}={{{name}}}"))
+            || line.contains(&format!("{name}=$PRISM_"))
+    };
+    let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
+    let unset = names.filter(|name| is_used(name) && !is_set(name));
+    unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
 }

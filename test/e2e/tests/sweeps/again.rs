@@ -195,3 +195,24 @@ fn a_job_after_a_group_goes_on_as_long_as_the_best_is_the_same() {
         assert_eq!(place.ctl(&["job", "logs", "next"]).stdout, "3\n");
     }
 }
+
+#[test]
+fn a_mistyped_value_that_was_corrected_is_left_out() {
+    let place = Place::new();
+    let file = |values: &str| {
+        written(
+            &place,
+            "[ $X != 33 ] && say acc $X",
+            &format!("space: {{x: {values}}}"),
+        )
+    };
+    run(&place, &file("[1, 33]"), 3);
+    let sweep = place
+        .ctl(&["sweep", "extend", "s", &file("[1, 3]"), "-o", "json"])
+        .expect(0)
+        .json();
+    assert_eq!(
+        each(&sweep, "/status"),
+        json!(["done", "cancelled", "done"])
+    );
+}

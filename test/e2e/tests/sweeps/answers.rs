@@ -84,6 +84,12 @@ fn what_was_reached_in_the_time_of_a_beam_or_of_the_whole_counts() {
 fn mistakes_are_named() {
     let rule = "early_stop: {halving: {rounds: 1, metric: loss";
     for (script, more, code, said) in [
+        (
+            "say acc 1",
+            "command: sh beam.sh ${args}".to_owned(),
+            0,
+            "write {args}",
+        ),
         ("say val_acc 1", String::new(), 3, "did you mean val_acc?"),
         ("say acc 1", format!("{rule}}}}}"), 2, "which way is better"),
         (

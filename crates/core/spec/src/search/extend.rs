@@ -100,7 +100,9 @@ impl JobSpec {
             if keep == Keep::OnlyItsOwn
                 && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
-                return Err(format!("the file lacks the point {point}"));
+                return Err(format!(
+                    "the file lacks the point {point} (`prismctl sweep extend` goes on all the same)"
+                ));
             }
             listing.merge(theirs.points)?;
             plan.points = listing.points;
@@ -108,7 +110,7 @@ impl JobSpec {
         self.revised(file, plan)
     }
 
-    /// The beams of an extended sweep whose points its last file has.
+    /// The beams of a sweep whose points its last file has.
     pub fn beams_of_file(&self) -> Vec<u32> {
         let Some(work) = self.sweep() else {
             return Vec::new();

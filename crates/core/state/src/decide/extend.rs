@@ -9,13 +9,12 @@ use super::draft::Draft;
 use super::job_draft::JobDraft;
 use super::{job, submit};
 use crate::job::{aggregate_of, locate};
-use crate::{Change, Finish, Job, Reply, Subject, Submission};
+use crate::{Change, Finish, Incomplete, Job, Reply, Subject, Submission};
 
 pub(super) fn extend(
     d: &mut Draft<'_>,
     to: &Submission,
-    retry: bool,
-    wanted: &[u32],
+    incomplete: &Incomplete,
 ) -> Result<Reply, Rejection> {
     let id = to.id;
     let known = d.known_job(id)?;
@@ -40,7 +39,15 @@ pub(super) fn extend(
         });
     }
     let mut draft = JobDraft::new(&grown);
-    let again = again(&draft, &known.spec, retry, wanted)?;
+    let again = again(&draft, &known.spec, incomplete)?;
+    for index in &incomplete.dropped {
+        if let Some(cell) = draft
+            .cell(*index)
+            .filter(|cell| cell.state == TaskState::Failed)
+        {
+            draft.set(*index, cell.ended(TaskState::Cancelled, cell.reason));
+        }
+    }
     job::reopen(d.state, &mut draft, &again, d.now);
     if draft.counts.of(TaskState::Cancelled) > 0 {
         // It goes on without these, so they are not missed.
@@ -68,7 +75,7 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
     let fewer_at_once = new.concurrency.is_some_and(|most| most < known.lanes_total);
     if known.counts.placed() > 0 && new.resources != old.resources || fewer_at_once {
         let why = format!(
-            "beams of {id} run with other resources; extend it when it is over or cancelled"
+            "beams of {id} run with other `resources`, or more at once than this `concurrency`; extend it when it is over or cancelled"
         );
         return Err(Rejection::new(Reason::WrongState, why));
     }
@@ -79,9 +86,9 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
 fn again(
     draft: &JobDraft<'_>,
     old: &JobSpec,
-    retry: bool,
-    wanted: &[u32],
+    incomplete: &Incomplete,
 ) -> Result<Vec<u32>, Rejection> {
+    let (retry, wanted) = (incomplete.retry, &incomplete.wanted);
     let new = &*draft.job.spec;
     let aggregate = |spec: &JobSpec| {
         (

@@ -41,6 +41,9 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
         (Some(Reason::Timeout), None) if time_counts(d, r) => {
             let reason = Some(Reason::EarlyStopped);
             task::end(d, id, cell, kept, TaskState::Completed, reason);
+            if let Some(job) = d.job(id) {
+                objective::note_more_time(job, index);
+            }
         }
         // Stopped so that its node can go: no fault of the task, nor of the node.
         (Some(Reason::Cancelled), None) if drains(d, no) => {

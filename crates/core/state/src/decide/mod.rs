@@ -91,7 +91,7 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::CancelJob { id } => job::cancel(d, *id),
         Command::CancelTasks { id, tasks } => some_tasks::cancel(d, *id, tasks),
         Command::FinishSweep { id } => finish_sweep::finish(d, *id),
-        Command::ExtendSweep { to, retry, wanted } => extend::extend(d, to, *retry, wanted),
+        Command::ExtendSweep { to, incomplete } => extend::extend(d, to, incomplete),
         Command::PauseJob { id } => job::pause(d, *id),
         Command::ResumeJob { id } => job::resume(d, *id),
         Command::RetryJob { id } => job::retry(d, *id, None),

@@ -121,3 +121,12 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
         );
     }
 }
+
+/// Says so where a beam had its time again after it may have saved what it had reached.
+pub(super) fn note_more_time(job: &mut JobDraft<'_>, index: u32) {
+    if job.beam(index).is_some_and(|beam| beam.resumed) && job.record().message.is_empty() {
+        job.record_mut().message = format!(
+            "beam {index} had its whole time again in a later attempt: if it went on from a checkpoint, it had more than others"
+        );
+    }
+}

@@ -101,10 +101,7 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         .message
         .replacen(super::objective::NO_BEST, "no best: ", 1);
     if state == JobState::Completed && completed < tasks && record.message.is_empty() {
-        record.message = format!(
-            "{} beams were left out when it was ended early",
-            tasks - completed
-        );
+        record.message = format!("{} beams were left out on request", tasks - completed);
     }
     let is_told = !record.message.is_empty() && !record.message.starts_with(finish::DOUBT);
     if !is_told && state != JobState::Completed {

@@ -55,8 +55,7 @@ fn extend(w: &mut World, job: JobId, next: impl Fn(&JobSpec) -> Result<JobSpec, 
     };
     w.ok(Command::ExtendSweep {
         to,
-        retry: false,
-        wanted: Vec::new(),
+        incomplete: Incomplete::default(),
     });
     w.check();
 }
@@ -289,8 +288,10 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         };
         w.ok(Command::ExtendSweep {
             to,
-            retry: true,
-            wanted: Vec::new(),
+            incomplete: Incomplete {
+                retry: true,
+                ..Incomplete::default()
+            },
         });
         assert_eq!(run(&mut w, job), [[2]]);
     }
@@ -351,8 +352,10 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     };
     w.ok(Command::ExtendSweep {
         to,
-        retry: false,
-        wanted,
+        incomplete: Incomplete {
+            wanted,
+            ..Incomplete::default()
+        },
     });
     assert_eq!(run(&mut w, job), [[1, 2]]);
 }
@@ -399,4 +402,25 @@ fn later_generations_keep_to_the_space_of_an_extension() {
             "{point}"
         );
     }
+}
+
+#[test]
+fn a_beam_that_had_its_time_twice_is_named() {
+    let mut w = with_volumes();
+    let job = w.submit(1, search("early_stop: {after: 1h}\nvolumes: [/saved]"));
+    for cause in [StopCause::Lost, StopCause::Timeout] {
+        w.place(job, 0, [0]);
+        report(&mut w, job, 0, 1, 0.5);
+        let results = vec![result(
+            w.task_ref(job, 0),
+            ended_by(cause),
+            Some(r#"{"loss": 1}"#),
+        )];
+        w.ok(Command::Finished {
+            node: node_id(0),
+            results,
+        });
+        w.pass(1);
+    }
+    assert!(w.job(job).record().message.contains("whole time again"));
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use prism_spec::{Keep, WireKind};
-use prism_state::{Command, Submission};
+use prism_spec::{JobSpec, Keep, WireKind};
+use prism_state::{Command, Incomplete, Submission};
 use prism_types::{JobId, Reason};
 
 use crate::app::App;
@@ -42,20 +42,8 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
         .read(|s| s.job(id).map(|job| (job.spec().clone(), job.record().seed)));
     let (old, seed) = old.await.ok_or_else(|| super::gone(id))?;
     let retry = ask.query.flag("exact");
-    let keep = if retry {
-        Keep::OnlyItsOwn
-    } else {
-        Keep::Others
-    };
     let next = tokio::task::spawn_blocking(move || {
-        let next = match file {
-            Some(file) => old
-                .extended(&file, keep)
-                .map(|next| (next.beams_of_file(), next)),
-            None => old
-                .with_more(points.unwrap_or_default())
-                .map(|next| (Vec::new(), next)),
-        };
+        let next = revised(&old, file.as_deref(), points.unwrap_or_default(), retry);
         next.map_err(|why| {
             Refusal::new(
                 Reason::Conflict,
@@ -66,14 +54,48 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
     let next = next
         .await
         .map_err(|e| Refusal::new(Reason::Internal, format!("{e}; nothing was changed")))?;
-    let (wanted, next) = next?;
+    let (incomplete, next) = next?;
     let to = Submission {
         id,
         spec: Arc::new(next),
         blobs,
         seed,
     };
-    app.propose(ask, Command::ExtendSweep { to, retry, wanted })
+    app.propose(ask, Command::ExtendSweep { to, incomplete })
         .await?;
     Ok(id)
+}
+
+/// The next spec, by a file or with so many more points.
+fn revised(
+    old: &JobSpec,
+    file: Option<&JobSpec>,
+    points: u32,
+    retry: bool,
+) -> Result<(Incomplete, JobSpec), String> {
+    let Some(file) = file else {
+        return Ok((
+            Incomplete {
+                retry,
+                ..Incomplete::default()
+            },
+            old.with_more(points)?,
+        ));
+    };
+    let keep = if retry {
+        Keep::OnlyItsOwn
+    } else {
+        Keep::Others
+    };
+    let next = old.extended(file, keep)?;
+    let (wanted, mut dropped) = (next.beams_of_file(), old.beams_of_file());
+    dropped.retain(|beam| wanted.binary_search(beam).is_err());
+    Ok((
+        Incomplete {
+            retry,
+            wanted,
+            dropped,
+        },
+        next,
+    ))
 }

@@ -194,7 +194,11 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
 }
 
 async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
-    let answer = job::send(server, &read(&args.file, server)?, None).await?;
+    let submission = read(&args.file, server)?;
+    crate::habits::doubts(&submission)
+        .iter()
+        .for_each(|doubt| out.note(doubt));
+    let answer = job::send(server, &submission, None).await?;
     let sweep: SweepView = typed(&answer)?;
     if !args.detach {
         out.note(&format!("sweep {} is submitted", sweep.id));

@@ -398,8 +398,8 @@ const CASES: &[(&str, &str, &str)] = &[
         "more",
     ),
     (
-        "choice-deep.yaml",
-        "sweep: a\ncommand: [x]\nspace: {n: {choice: [[1]]}}\nsearch: grid\n",
+        "choice-none.yaml",
+        "sweep: a\ncommand: [x]\nspace: {n: {choice: []}}\nsearch: grid\n",
         "choice",
     ),
     (

@@ -254,7 +254,15 @@ pub fn load(path: &Path) -> Result<Contexts, ContextError> {
     if !meta.is_file() {
         return Err(fail("it is not a regular file".to_owned()));
     }
-    if meta.mode() & 0o077 != 0 {
+    // Kubernetes opens all on a volume to the pod's group at each start.
+    let of_a_pod = meta.mode() & 0o777 == 0o660
+        && path
+            .parent()
+            .and_then(|dir| dir.metadata().ok())
+            .is_some_and(|dir| dir.mode() & 0o2000 != 0);
+    let closed =
+        of_a_pod && rustix::fs::chmod(path, rustix::fs::Mode::from_raw_mode(0o600)).is_ok();
+    if meta.mode() & 0o077 != 0 && !closed {
         return Err(fail(format!(
             "it holds tokens and others may read it (mode {:03o}); run: chmod 600 {}",
             meta.mode() & 0o777,

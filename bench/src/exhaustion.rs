@@ -144,6 +144,7 @@ async fn create(client: &Client) -> Result<String> {
 
 fn exec(argv: &[&str]) -> ExecBody {
     ExecBody {
+        user: None,
         id: None,
         argv: argv.iter().map(|a| (*a).to_owned()).collect(),
         env: None,

@@ -104,6 +104,7 @@ async fn first_byte(client: &Client) -> Result<Duration> {
 /// Makes a sandbox and runs a command in it; answers the time to the first byte, and the sandbox.
 async fn start_one(client: &Client) -> Result<(Duration, String)> {
     let command = ExecBody {
+        user: None,
         id: None,
         argv: vec!["/bin/echo".to_owned(), "hello".to_owned()],
         env: None,

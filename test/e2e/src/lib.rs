@@ -15,6 +15,7 @@ mod place;
 mod procs;
 mod program;
 mod server;
+mod shell;
 mod wait;
 
 pub use hostile::{Trial, refusal};

@@ -1,5 +1,14 @@
 //! Promise: a sandbox is an isolated Linux to run commands in, with files, streams, snapshots, and an end.
 
+#[path = "sandboxes/commands.rs"]
+mod commands;
+#[path = "sandboxes/copies.rs"]
+mod copies;
+#[path = "sandboxes/kept.rs"]
+mod kept;
+#[path = "sandboxes/ports.rs"]
+mod ports;
+
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -7,6 +16,13 @@ use prism_e2e::{Server, Shared, until};
 use serde_json::{Value, json};
 
 static SERVER: Shared = Shared::new();
+
+/// Lines of bash beside a server of their own that has a sandbox `box`.
+fn with_box(lines: &str) -> Server {
+    let server = Server::start();
+    server.bash(&format!("sb create --name box\n{lines}"));
+    server
+}
 
 /// A sandbox that is removed at the end of its test.
 struct Box<'s> {

@@ -115,6 +115,13 @@ def snapshot():
     same(inside("cat all/run", "twin"), "text", "what was in it")
 
 
+@check("a stopped sandbox starts with its files, and a user has sudo", on="bookworm-anna bullseye-root")
+def again():
+    run("prismctl sandbox stop twin && prismctl sandbox start twin && prismctl sandbox cp twin:all back")
+    same(run("cat back/run"), "text", "what was copied out")
+    same(run("prismctl sandbox exec -u user twin -- sudo id -u").strip(), "0", "whom sudo makes a user")
+
+
 @check("removed sandboxes leave no directory")
 def remove():
     assert scratch(), "two sandboxes have no directory"

@@ -325,7 +325,9 @@ impl Server {
                     self.tell(sim, node, ToWorker::Stop { tasks, why });
                 }
                 Action::Recall { node, job } => self.tell(sim, node, ToWorker::Recall(job)),
-                Action::StartSandbox { .. } | Action::StopSandbox { .. } => {}
+                Action::StartSandbox { .. }
+                | Action::StopSandbox { .. }
+                | Action::HaltSandbox { .. } => {}
             }
         }
     }

@@ -442,7 +442,10 @@ impl Worker {
                 }
             }
             ToWorker::Renewed { sent } => self.on_renewed(sim, sent),
-            ToWorker::SandboxStart(_) | ToWorker::SandboxStop(_) => {}
+            ToWorker::SandboxStart(_)
+            | ToWorker::SandboxStop(_)
+            | ToWorker::SandboxHalt(_)
+            | ToWorker::SandboxesKept(_) => {}
         }
         self.tell(sim);
         self.start_tasks(sim);

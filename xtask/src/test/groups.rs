@@ -81,6 +81,13 @@ pub const GROUPS: &[Group] = &[
         run: store_etcd,
     },
     Group {
+        name: "programs",
+        about: "twenty common programs, in a sandbox and outside",
+        needs_build: true,
+        beside: Beside::Nothing,
+        run: programs,
+    },
+    Group {
         name: "lan",
         about: "servers that find each other on a local network, in a namespace of its own",
         needs_build: true,
@@ -161,6 +168,7 @@ pub const GROUPS: &[Group] = &[
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
+    Programs,
     Unit,
     StoreCrash,
     StoreEtcd,
@@ -192,6 +200,7 @@ const OF_NETWORKS: &[&str] = &["capture", "single_instance", "tls"];
 fn kind(program: &TestProgram) -> Kind {
     match program.package.as_str() {
         "prism-e2e" if program.target == "etcd" => Kind::StoreEtcd,
+        "prism-e2e" if program.target == "programs" => Kind::Programs,
         "prism-e2e" if program.target == "lan" => Kind::Lan,
         "prism-e2e" if OF_CLUSTERS.contains(&program.target.as_str()) => Kind::Cluster,
         "prism-e2e" if OF_NETWORKS.contains(&program.target.as_str()) => Kind::Networks,
@@ -388,6 +397,23 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
         ok: ended.ok,
         output: ended.output,
     })
+}
+
+const PROGRAMS: &str = "pg_ctlcluster redis-server nginx javac node go Rscript git chromium tmux gdb sqlite3 ffmpeg pandoc strace make fc-match curl";
+
+fn programs(session: &Session<'_>) -> Result<Outcome> {
+    let is_there = |name: &str| {
+        ["/usr/bin", "/usr/sbin"]
+            .iter()
+            .any(|dir| std::path::Path::new(dir).join(name).exists())
+    };
+    match PROGRAMS.split(' ').find(|name| !is_there(name)) {
+        _ if !is_root() => Ok(Outcome::Skipped("not root".to_owned())),
+        Some(name) => Ok(Outcome::Skipped(format!(
+            "no {name} in /usr; sudo scripts/setup-test-host installs it"
+        ))),
+        None => session.tests(&of(session, Kind::Programs)?, As::Caller),
+    }
 }
 
 fn sandbox_root(session: &Session<'_>) -> Result<Outcome> {

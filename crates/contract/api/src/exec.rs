@@ -31,6 +31,9 @@ wire! {
         pub tty: Option<TtySize>,
         /// Wall time, such as `30s`.
         pub timeout: Option<String>,
+        /// Whose it is: a name or number in the sandbox, with `:group` or without; root unless said.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub user: Option<String>,
     }
 
     /// How a program ended.
@@ -113,6 +116,7 @@ impl ExecBody {
             stdin: None,
             tty: None,
             timeout: None,
+            user: None,
         }
     }
 }

@@ -69,5 +69,36 @@ wire! {
         pub files: u64,
         /// When.
         pub created: TimeMs,
+        /// Its name, unique in its namespace.
+        pub name: Option<String>,
+        /// Whose it is.
+        pub namespace: Option<String>,
+    }
+
+    /// The far end of a channel into a sandbox; exactly one field is given.
+    #[request]
+    pub struct ChannelOpen {
+        /// A connection to this port of its loopback.
+        pub connect: Option<u16>,
+        /// Listens on this port of its loopback.
+        pub listen: Option<u16>,
+        /// The next connection to the channel with this id, which listens.
+        pub accept: Option<String>,
+        /// Sends these paths or patterns as a tar archive.
+        pub pack: Option<Vec<String>>,
+        /// Unpacks a tar archive at this path.
+        pub unpack: Option<String>,
+    }
+
+    /// An open channel.
+    pub struct ChannelView {
+        /// Its id; `null` when no connection came to accept within 5 s.
+        pub id: Option<String>,
+    }
+
+    /// What a channel took.
+    pub struct ChannelTaken {
+        /// Bytes; fewer than were sent if its far end is slow, and the rest is to be sent again.
+        pub bytes: u64,
     }
 }

@@ -34,7 +34,10 @@ pub use cluster::{
 };
 pub use error::{ErrorBody, status_of};
 pub use exec::{ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
-pub use files::{FileEntryView, FileList, FileType, SnapshotView, Stream, Written};
+pub use files::{
+    ChannelOpen, ChannelTaken, ChannelView, FileEntryView, FileList, FileType, SnapshotView,
+    Stream, Written,
+};
 pub use job::{JobKind, JobView, TaskCounts, TaskView};
 pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,

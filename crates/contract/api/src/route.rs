@@ -362,6 +362,28 @@ ops! {
     SnapshotList,
     /// `POST /sandboxes/{id}/snapshots`
     SnapshotCreate,
+    /// `POST /sandboxes/{id}/stop`
+    SandboxStop,
+    /// `POST /sandboxes/{id}/start`
+    SandboxStart,
+    /// `GET /sandboxes/{id}/execs/{exec}/events`
+    ExecEvents,
+    /// `GET /sandboxes/{id}/archive`
+    ArchiveGet,
+    /// `PUT /sandboxes/{id}/archive`
+    ArchivePut,
+    /// `POST /sandboxes/{id}/channels`
+    ChannelOpen,
+    /// `GET /sandboxes/{id}/channels/{channel}`
+    ChannelRead,
+    /// `POST /sandboxes/{id}/channels/{channel}`
+    ChannelWrite,
+    /// `DELETE /sandboxes/{id}/channels/{channel}`
+    ChannelClose,
+    /// `GET /snapshots`
+    SnapshotListAll,
+    /// `DELETE /snapshots/{id}`
+    SnapshotDelete,
     /// `POST /tokens`
     TokenCreate,
     /// `GET /tokens`

@@ -62,6 +62,12 @@ wire! {
         pub reason: Option<Reason>,
         /// The same for people.
         pub message: Option<String>,
+        /// `true` when it is over and can be started again with its files.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub kept: Option<bool>,
+        /// When those files are removed, unless they stay until it is deleted.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub kept_until: Option<TimeMs>,
     }
 
     /// A new lease of life for a sandbox, counted from now.

@@ -5,21 +5,32 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, events, json, lines};
 use crate::row::{
-    CURSOR, FOLLOW, LABEL, LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, PATH, STREAM, TASK_STATE,
-    TASKS, WITHIN, get, param, post, row,
+    CURSOR, FOLLOW, LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, STREAM, TASK_STATE, TASKS, WITHIN,
+    get, param, post, row,
 };
 use crate::{
     AuditCheck, CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, ClusterInfo,
-    ClusterResources, DrainBody, EventView, ExecBody, ExecEvent, ExecView, ExplainView, FileList,
-    GossipKeyInstall, GossipKeysView, HealthView, ImageLoad, ImageView, JobView, JoinTokenCreate,
-    JoinTokenCreated, JoinTokenView, MemberView, NamespaceView, NodeHealth, NodeResources,
-    NodeView, Page, PeerView, Quota, RestoreView, Role, SandboxView, SignalBody, SnapshotView,
-    SweepSummary, SweepView, TaskView, TimeoutBody, TokenCreate, TokenCreated, TokenView, TtySize,
-    Written,
+    ClusterResources, DrainBody, EventView, ExplainView, GossipKeyInstall, GossipKeysView,
+    HealthView, ImageLoad, ImageView, JobView, JoinTokenCreate, JoinTokenCreated, JoinTokenView,
+    MemberView, NamespaceView, NodeHealth, NodeResources, NodeView, Page, PeerView, Quota,
+    RestoreView, Role, SweepSummary, SweepView, TaskView, TokenCreate, TokenCreated, TokenView,
 };
 
+mod sandboxes;
+
 /// Every route there is.
-pub const ROUTES: &[Route] = &[
+pub const ROUTES: &[Route] = &{
+    let mut all = [CLUSTER_AND_JOBS[0];
+        CLUSTER_AND_JOBS.len() + sandboxes::ROUTES.len() + ADMINISTRATION.len()];
+    let (first, rest) = all.split_at_mut(CLUSTER_AND_JOBS.len());
+    let (second, third) = rest.split_at_mut(sandboxes::ROUTES.len());
+    first.copy_from_slice(CLUSTER_AND_JOBS);
+    second.copy_from_slice(sandboxes::ROUTES);
+    third.copy_from_slice(ADMINISTRATION);
+    all
+};
+
+const CLUSTER_AND_JOBS: &[Route] = &[
     get(
         Op::Health,
         "/health",
@@ -373,207 +384,9 @@ pub const ROUTES: &[Route] = &[
         "go on after a pause",
     )
     .answers(json::<SweepView>()),
-    post(
-        Op::SandboxCreate,
-        "/api/v1/sandboxes",
-        Noun::Sandboxes,
-        "make a sandbox; answers when it runs or has failed",
-    )
-    .query(&[param(
-        "wait",
-        ParamKind::Flag,
-        "`false` answers as soon as it is accepted",
-    )])
-    .takes(Payload::Spec("sandbox"))
-    .optional()
-    .created()
-    .answers(json::<SandboxView>()),
-    get(
-        Op::SandboxList,
-        "/api/v1/sandboxes",
-        Noun::Sandboxes,
-        "sandboxes, newest first",
-    )
-    .query(&[
-        LIMIT,
-        CURSOR,
-        LABEL,
-        NAMESPACE,
-        param("all", ParamKind::Flag, "those that are over as well"),
-    ])
-    .answers(json::<Page<SandboxView>>()),
-    get(
-        Op::SandboxGet,
-        "/api/v1/sandboxes/{id}",
-        Noun::Sandboxes,
-        "a sandbox, by id or name",
-    )
-    .answers(json::<SandboxView>()),
-    row(
-        Method::Delete,
-        Op::SandboxDelete,
-        "/api/v1/sandboxes/{id}",
-        Noun::Sandboxes,
-        "end it and remove its files",
-    )
-    .answers(json::<SandboxView>()),
-    post(
-        Op::SandboxTimeout,
-        "/api/v1/sandboxes/{id}/timeout",
-        Noun::Sandboxes,
-        "give it a new lease of life",
-    )
-    .takes(json::<TimeoutBody>())
-    .answers(json::<SandboxView>()),
-    get(
-        Op::SandboxLogs,
-        "/api/v1/sandboxes/{id}/logs",
-        Noun::Sandboxes,
-        "the output of its last exec, or of one",
-    )
-    .query(&[WITHIN,
-        param("exec", ParamKind::Text, "which exec"),
-        STREAM,
-        OFFSET,
-        FOLLOW,
-    ])
-    .answers(Payload::Raw),
-    post(
-        Op::ExecStart,
-        "/api/v1/sandboxes/{id}/exec",
-        Noun::Sandboxes,
-        "run a program in it",
-    )
-    .query(&[WITHIN, param(
-        "stream",
-        ParamKind::Flag,
-        "answer with the output as it comes, one JSON event per line, and the exit at the end",
-    )])
-    .takes(json::<ExecBody>())
-    .answers(json::<ExecView>())
-    .or(lines::<ExecEvent>()),
-    get(
-        Op::ExecList,
-        "/api/v1/sandboxes/{id}/execs",
-        Noun::Sandboxes,
-        "what was run in it, oldest first",
-    )
-    .query(&[WITHIN, LIMIT, CURSOR])
-    .answers(json::<Page<ExecView>>()),
-    get(
-        Op::ExecGet,
-        "/api/v1/sandboxes/{id}/execs/{exec}",
-        Noun::Sandboxes,
-        "an exec",
-    )
-    .query(&[WITHIN, param(
-        "wait",
-        ParamKind::Integer(600),
-        "wait up to so many seconds for its end",
-    )])
-    .answers(json::<ExecView>()),
-    get(
-        Op::ExecOutput,
-        "/api/v1/sandboxes/{id}/execs/{exec}/output",
-        Noun::Sandboxes,
-        "its output",
-    )
-    .query(&[WITHIN, STREAM, OFFSET, FOLLOW])
-    .answers(Payload::Raw),
-    post(
-        Op::ExecInput,
-        "/api/v1/sandboxes/{id}/execs/{exec}/input",
-        Noun::Sandboxes,
-        "feed its standard input",
-    )
-    .query(&[WITHIN, param("eof", ParamKind::Flag, "close it afterwards")])
-    .takes(Payload::Raw)
-    .optional(),
-    post(
-        Op::ExecSignal,
-        "/api/v1/sandboxes/{id}/execs/{exec}/signal",
-        Noun::Sandboxes,
-        "send it a signal",
-    )
-    .takes(json::<SignalBody>()),
-    post(
-        Op::ExecResize,
-        "/api/v1/sandboxes/{id}/execs/{exec}/resize",
-        Noun::Sandboxes,
-        "change the size of its terminal",
-    )
-    .takes(json::<TtySize>()),
-    post(
-        Op::SandboxSignal,
-        "/api/v1/sandboxes/{id}/signal",
-        Noun::Sandboxes,
-        "send a signal to every exec that runs in it",
-    )
-    .takes(json::<SignalBody>()),
-    get(
-        Op::FileGet,
-        "/api/v1/sandboxes/{id}/files",
-        Noun::Sandboxes,
-        "a file as it is, a listing, or what a path is",
-    )
-    .role(Role::Submitter)
-    .query(&[WITHIN,
-        PATH,
-        param("list", ParamKind::Flag, "entries of a directory"),
-        param(
-            "stat",
-            ParamKind::Flag,
-            "what the path is, as a listing of one",
-        ),
-        OFFSET,
-    ])
-    .answers(Payload::Raw)
-    .or(json::<FileList>()),
-    row(
-        Method::Put,
-        Op::FilePut,
-        "/api/v1/sandboxes/{id}/files",
-        Noun::Sandboxes,
-        "replace a file, or make a directory",
-    )
-    .large()
-    .query(&[WITHIN,
-        PATH,
-        param("mkdir", ParamKind::Flag, "make a directory and its parents"),
-        param(
-            "mode",
-            ParamKind::Text,
-            "permission bits in octal; 644 unless said",
-        ),
-    ])
-    .takes(Payload::Raw)
-    .optional()
-    .answers(json::<Written>()),
-    row(
-        Method::Delete,
-        Op::FileDelete,
-        "/api/v1/sandboxes/{id}/files",
-        Noun::Sandboxes,
-        "remove a file, or a directory with all in it",
-    )
-    .verb(Verb::Change)
-    .query(&[WITHIN, PATH]),
-    get(
-        Op::SnapshotList,
-        "/api/v1/sandboxes/{id}/snapshots",
-        Noun::Sandboxes,
-        "saved file systems of it",
-    )
-    .query(&[WITHIN, LIMIT, CURSOR])
-    .answers(json::<Page<SnapshotView>>()),
-    post(
-        Op::SnapshotCreate,
-        "/api/v1/sandboxes/{id}/snapshots",
-        Noun::Sandboxes,
-        "save its file system",
-    )
-    .created()
-    .answers(json::<SnapshotView>()),
+    ];
+
+const ADMINISTRATION: &[Route] = &[
     post(Op::TokenCreate, "/api/v1/tokens", Noun::Tokens, "make a token")
         .role(Role::Admin)
         .takes(json::<TokenCreate>())

@@ -6,17 +6,19 @@
 
 #![forbid(unsafe_code)]
 
+mod calls;
 mod message;
 mod node;
 mod readings;
 pub mod resume;
 
+pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
 pub use message::{
     AssignedTask, ControlEnd, Hello, Holding, JobBundle, Resume, SandboxStatus, StopWhy,
     TaskMetric, TaskOutcome, ToControl, ToWorker, WorkerEnd, pair,
 };
 pub use node::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeService,
-    SnapshotInfo, Stream, not_found,
+    SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};

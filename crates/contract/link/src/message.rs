@@ -226,6 +226,10 @@ pub enum ToWorker {
         /// Sandboxes.
         sandboxes: Vec<SandboxId>,
     },
+    /// Ends sandboxes and keeps their files. Since version 7 of the session.
+    SandboxHalt(Vec<SandboxId>),
+    /// As a session begins: of the sandboxes that are not to run, only these keep their files. Since version 7 of the session.
+    SandboxesKept(Vec<SandboxId>),
 }
 
 /// The control plane's end of a session.

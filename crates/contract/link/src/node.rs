@@ -10,6 +10,8 @@ use bytes::Bytes as Blob;
 use prism_types::{Reason, Rejection, RunReport, SandboxId, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
+use crate::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall};
+
 /// A boxed future, so that the trait can be an object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -221,6 +223,25 @@ pub trait NodeService: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<String, NodeError>>;
     /// Names of loaded images.
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>>;
+    /// Opens, uses or closes a channel into a sandbox.
+    fn channel(
+        &self,
+        _sandbox: SandboxId,
+        _call: ChannelCall,
+    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
+        Box::pin(async { Err(too_old()) })
+    }
+    /// Takes, lists or removes snapshots with their names and namespaces.
+    fn snapshot_call(
+        &self,
+        _call: SnapshotCall,
+    ) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
+        Box::pin(async { Err(too_old()) })
+    }
+    /// Whether a sandbox is stopped here; `not_found` when its files are not here.
+    fn is_stopped(&self, _sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+        Box::pin(async { Err(too_old()) })
+    }
     /// Whether its worker speaks of leases; one of an earlier version does not.
     fn keeps_leases(&self) -> bool {
         true
@@ -234,4 +255,12 @@ pub trait NodeService: Send + Sync + 'static {
 /// A [`NodeError`] for something that is not there.
 pub fn not_found(what: impl Into<String>) -> NodeError {
     Rejection::new(Reason::NotFound, what)
+}
+
+/// A [`NodeError`] for a call that came after the node's version.
+pub fn too_old() -> NodeError {
+    Rejection::new(
+        Reason::Unsupported,
+        "the sandbox's node runs an earlier version of prismd, which cannot do that; upgrade it",
+    )
 }

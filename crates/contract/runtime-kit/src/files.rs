@@ -1,9 +1,9 @@
 //! Files that are not there.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use prism_runtime::{Entry, HostFiles, ImageInfo, RuntimeError, Saved};
-use prism_types::RunId;
+use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, RuntimeError, Saved};
+use prism_types::{Endpoint, RunId};
 
 use crate::none;
 
@@ -12,6 +12,10 @@ use crate::none;
 pub struct NoFiles;
 
 impl HostFiles for NoFiles {
+    fn open(&self, _: &RunId, _: Endpoint, _: (PathBuf, u64)) -> Result<Opened, RuntimeError> {
+        none()
+    }
+
     fn read(&self, _: &RunId, _: &str, _: u64, _: usize) -> Result<(Vec<u8>, bool), RuntimeError> {
         none()
     }

@@ -2,9 +2,10 @@
 //!
 //! Blocking calls; the worker makes them on threads that may wait.
 
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use prism_types::{RunId, TimeMs};
+use prism_types::{Endpoint, RunId, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::RuntimeError;
@@ -61,8 +62,28 @@ pub struct ImageInfo {
     pub env: Vec<(String, String)>,
 }
 
+/// This side of a channel.
+pub struct Opened {
+    /// A stream socket that does not block.
+    pub socket: OwnedFd,
+    /// Waits until the far end is done, and says whether all went well. Dropping it ends the far end, which may block too.
+    pub outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
+}
+
+impl std::fmt::Debug for Opened {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.socket.fmt(f)
+    }
+}
+
 /// Files of live sandboxes, snapshots and images. Every path from outside is opened beneath its root and never followed out of it.
 pub trait HostFiles: Send + Sync + 'static {
+    /// Opens a channel into a running sandbox, which has this scratch directory and may fill it with so many bytes.
+    ///
+    /// # Errors
+    /// `NotFound` for a path or port where nothing is; `Invalid` with what else is wrong.
+    fn open(&self, id: &RunId, to: Endpoint, disk: (PathBuf, u64)) -> Result<Opened, RuntimeError>;
+
     /// At most `max` bytes of a regular file from `offset`, and whether that was the end.
     ///
     /// # Errors
@@ -81,7 +102,7 @@ pub trait HostFiles: Send + Sync + 'static {
     /// `NotFound` for the sandbox; `Invalid` when the path is something else already, or the disk is full.
     fn write(&self, id: &RunId, path: &str, data: &[u8], mode: u32) -> Result<(), RuntimeError>;
 
-    /// Entries of a directory by name, at most 10,000.
+    /// Entries of a directory by name, at most 100,000; more are an error.
     ///
     /// # Errors
     /// `NotFound`; `Invalid` when it is no directory.

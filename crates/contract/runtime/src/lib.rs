@@ -9,7 +9,7 @@ mod readers;
 pub mod sealed;
 mod volume;
 
-pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Saved};
+pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, Saved};
 pub use readers::{first_wanted, readers_file, readers_text};
 pub use volume::Volume;
 
@@ -41,7 +41,7 @@ pub enum Scratch {
         /// The directory; made if missing, reused if it holds an upper layer already.
         dir: PathBuf,
         /// Upper bound in bytes, and one file for each 4 KiB of it; looked at about once a second, and the run ends with cause
-        /// `disk_exceeded`. 0 for none.
+        /// `disk_exceeded`; a sandbox is refused writes instead. 0 for none.
         bytes: Bytes,
     },
 }
@@ -293,7 +293,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// `NotFound`, or `Invalid` when the run has no standard input or its buffer is full.
     fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> Result<(), RuntimeError>;
 
-    /// Sends a signal to a run's first process.
+    /// Sends a signal to a run's first process; for a command in a sandbox, those that end or halt it to all that it started.
     ///
     /// # Errors
     /// `NotFound` when it is not running, `Invalid` for a number that is no signal.
@@ -350,3 +350,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// Ends everything and the runtime's own processes. Afterwards every call answers `Unavailable`.
     fn shutdown(&self);
 }
+
+/// Where a sandbox has Prism's own programs; it comes first in the path of commands.
+pub const TOOLS: &str = "/run/prism/bin";

@@ -72,7 +72,8 @@ pub fn explain_sandbox(
 ) -> Explanation {
     let spec = &sandbox.spec;
     let need = Need {
-        resources: &spec.resources,
+        resources: &spec.reserves(),
+        limit: &spec.resources,
         image: &spec.image,
         isolation: IsolationSpec::Sandbox,
         single: false,
@@ -243,14 +244,14 @@ fn dropped(
         return Some(why);
     }
     let wants = need.resources;
-    if wants.fits(&node.free()) {
-        return None;
-    }
-    if !wants.fits(&record.capacity) {
+    if !need.limit.fits(&record.capacity) {
         return Some(format!(
             "has only {} in all",
-            lacking(wants, &record.capacity)
+            lacking(need.limit, &record.capacity)
         ));
+    }
+    if wants.fits(&node.free()) {
+        return None;
     }
     let free = format!("has {} free", lacking(wants, &node.free()));
     let held = Part::lacking(wants, &node.free()).map(|part| holders(state, node, asks, part));

@@ -70,7 +70,7 @@ pub(crate) fn holders(state: &State, node: &Node, asks: Asks<'_>, part: Part) ->
             .name
             .as_ref()
             .map_or_else(|| id.to_string(), Name::to_string);
-        Some((&spec.namespace, format!("sandbox {name}"), spec.resources))
+        Some((&spec.namespace, format!("sandbox {name}"), spec.reserves()))
     });
     let all = jobs
         .chain(sandboxes)

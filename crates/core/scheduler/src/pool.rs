@@ -35,6 +35,8 @@ impl Slot<'_> {
 #[derive(Clone, Copy)]
 pub(crate) struct Need<'a> {
     pub resources: &'a Resources,
+    /// The most that it may use, which the node must have in all.
+    pub limit: &'a Resources,
     pub image: &'a ImageRef,
     pub isolation: IsolationSpec,
     /// Whether it may run once only.
@@ -50,6 +52,7 @@ impl<'a> Need<'a> {
         Self {
             job: Some(job),
             resources: job.each(),
+            limit: job.each(),
             image: &spec.image,
             isolation: spec.isolation,
             single: spec.single_instance,
@@ -173,7 +176,8 @@ impl<'a> Pool<'a> {
     fn takes(&self, slot: usize, need: &Need<'_>) -> bool {
         let slot = &self.slots[slot];
         let room = need.resources.fits(&slot.free) && slot.is_for(need.job.map(Job::id));
-        room && need.misfit(slot.node, Some(&slot.view)).is_none()
+        room && need.limit.fits(&slot.node.record().capacity)
+            && need.misfit(slot.node, Some(&slot.view)).is_none()
     }
 
     /// Whether some node has room for one of it.

@@ -31,7 +31,8 @@ pub(crate) fn plan(
             continue;
         }
         let need = Need {
-            resources: &spec.resources,
+            resources: &spec.reserves(),
+            limit: &spec.resources,
             image: &spec.image,
             isolation: IsolationSpec::Sandbox,
             single: false,
@@ -40,7 +41,7 @@ pub(crate) fn plan(
         match pool.candidates(&need).first() {
             Some(best) => {
                 let slot = &mut pool.slots[*best];
-                slot.free = slot.free.minus(&spec.resources, 1);
+                slot.free = slot.free.minus(&spec.reserves(), 1);
                 quotas.take_sandbox(&spec.namespace, &spec.resources);
                 placed.push((sandbox.id, slot.node.record().id));
             }

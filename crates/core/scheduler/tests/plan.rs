@@ -193,19 +193,20 @@ fn what_a_bound_cut_off_is_placed_by_the_plans_that_follow() {
 #[test]
 fn sandboxes_find_room_and_say_why_not() {
     let mut w = World::new(2, 2);
-    for n in 1..=6 {
+    // Their memory counts, and not their processor time.
+    for n in 1..=10 {
         w.ok(Command::CreateSandbox {
             id: sandbox_id(n),
             spec: Arc::new(sandbox_spec(None)),
         });
     }
     let (accepted, _) = round(&mut w, &views(2, 0));
-    assert_eq!(accepted, 4);
+    assert_eq!(accepted, 8);
     let waiting = w.state.sandboxes_pending().next().unwrap();
     let why = explain_sandbox(&w.state, &views(2, 0), &Config::default(), waiting);
-    let both = "needs 1 cpu, 512Mi memory: n0 has 0 cpu free: sandbox ";
+    let both = "needs 1 cpu, 512Mi memory: n0 has 0 memory free: sandbox ";
     assert!(why.sentence.starts_with(both), "{}", why.sentence);
-    assert!(why.sentence.contains("; n1 has 0 cpu free: sandbox "));
+    assert!(why.sentence.contains("; n1 has 0 memory free: sandbox "));
     let job = w.submit(1, array(1));
     let why = explain_job(&w.state, &Views::new(), &Config::default(), w.job(job));
     assert!(
@@ -303,7 +304,7 @@ fn who_waits_is_told_who_holds_a_node_and_of_other_namespaces_only_how_much() {
     round(&mut w, &views);
     let job = w.submit(2, array(5));
     round(&mut w, &views);
-    let held = "sandbox box holds 1 cpu, this job 500m cpu and others 500m cpu";
+    let held = "this job holds 1500m cpu and others 500m cpu";
     let told = sentence(&w, &views, job);
     assert!(
         told.ends_with(&format!("n0 has 0 cpu free: {held}")),

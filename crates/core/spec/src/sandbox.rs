@@ -29,3 +29,13 @@ pub struct SandboxSpec {
     /// For finding it again.
     pub labels: Labels,
 }
+
+impl SandboxSpec {
+    /// What it holds of its node. Sandboxes are idle most of the time, so their processor time is a limit only.
+    pub fn reserves(&self) -> Resources {
+        Resources {
+            cpu: prism_types::MilliCpu(0),
+            ..self.resources
+        }
+    }
+}

@@ -7,18 +7,13 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{
-    JobId, Millis, Name, NodeId, NodeNo, SandboxId, SandboxState, TaskState, TimeMs, TokenId,
-};
+use prism_types::{JobId, Name, NodeId, NodeNo, SandboxId, TaskState, TimeMs, TokenId};
 
 use crate::state::{Index, Shape};
 use crate::{
     BLOCK, Block, Cell, Change, Job, JobRecord, KeyRecord, MemberRecord, Node, NodeRecord, Phase,
     Ranges, SandboxRecord, State, SweepRecord, TokenRecord, Usage,
 };
-
-/// How long a dead sandbox is remembered.
-pub(crate) const SANDBOX_MEMORY: Millis = Millis(3_600_000);
 
 impl State {
     /// Applies changes that `decide` made for this very state (or that were loaded in the order of `load`).
@@ -286,27 +281,26 @@ impl State {
     fn put_sandbox(&mut self, record: &SandboxRecord) {
         self.take_sandbox(record.id);
         let id = record.id;
-        if record.state.is_final() {
-            let at = record.finished.unwrap_or(record.created);
-            self.index
-                .sandbox_timer
-                .insert((at.after(SANDBOX_MEMORY), id));
-        } else {
-            let namespace = &record.spec.namespace;
-            // One that ends gives its name up: another may begin at once.
-            let name = record.spec.name.as_ref();
-            if let Some(name) = name.filter(|_| record.state != SandboxState::Stopping) {
-                let named = self.index.sandbox_by_name.entry(name.clone());
-                named.or_default().insert(namespace.clone(), id);
-            }
+        let namespace = &record.spec.namespace;
+        self.index
+            .sandbox_timer
+            .extend(record.due().map(|at| (at, id)));
+        let kept = record.node.filter(|_| record.is_kept());
+        self.index
+            .sandboxes_kept
+            .extend(kept.map(|node| (node, id)));
+        if let Some(name) = record.spec.name.as_ref().filter(|_| record.holds_name()) {
+            let named = self.index.sandbox_by_name.entry(name.clone());
+            named.or_default().insert(namespace.clone(), id);
+        }
+        if record.counts() {
             self.index.used(namespace, |u| u.sandboxes += 1);
-            if let Some(at) = record.expires {
-                self.index.sandbox_timer.insert((at, id));
-            }
+        }
+        if !record.state.is_final() {
             match record.node.and_then(|n| self.nodes.get_mut(&n)) {
                 Some(node) => {
                     node.sandboxes.insert(id);
-                    node.reserved = node.reserved.plus(&record.spec.resources, 1);
+                    node.reserved = node.reserved.plus(&record.spec.reserves(), 1);
                     self.index.used(namespace, |u| {
                         u.resources = u.resources.plus(&record.spec.resources, 1);
                     });
@@ -323,14 +317,13 @@ impl State {
         let Some(old) = self.sandboxes.remove(&id) else {
             return;
         };
-        let timer = match old.state.is_final() {
-            true => Some(old.finished.unwrap_or(old.created).after(SANDBOX_MEMORY)),
-            false => old.expires,
-        };
-        if let Some(at) = timer {
+        if let Some(at) = old.due() {
             self.index.sandbox_timer.remove(&(at, id));
         }
-        if old.state.is_final() {
+        if let Some(node) = old.node {
+            self.index.sandboxes_kept.remove(&(node, id));
+        }
+        if !old.counts() {
             return;
         }
         let namespace = &old.spec.namespace;
@@ -349,7 +342,7 @@ impl State {
         if let Some(node) = old.node.and_then(|n| self.nodes.get_mut(&n))
             && node.sandboxes.remove(&id)
         {
-            node.reserved = node.reserved.minus(&old.spec.resources, 1);
+            node.reserved = node.reserved.minus(&old.spec.reserves(), 1);
             self.index.used(namespace, |u| {
                 u.resources = u.resources.minus(&old.spec.resources, 1);
             });

@@ -175,10 +175,13 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::ResumeJob { id }
         | Command::RetryJob { id }
         | Command::RetryTasks { id, .. } => job(*id),
-        Command::CreateSandbox { id, spec } => {
+        Command::CreateSandbox { id, spec } | Command::CreateSandboxOn { id, spec, .. } => {
             (Subject::Sandbox(*id), Some(spec.namespace.clone()))
         }
-        Command::DeleteSandbox { id } | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
+        Command::DeleteSandbox { id }
+        | Command::StopSandbox { id }
+        | Command::StartSandbox { id }
+        | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::RemoveNode { id }

@@ -163,7 +163,14 @@ pub enum Action {
         /// The sandbox.
         id: SandboxId,
     },
-    /// Stops a sandbox; the node answers with `SandboxReport`.
+    /// Stops a sandbox and keeps its files; the node answers with `SandboxReport`.
+    HaltSandbox {
+        /// The node.
+        node: NodeId,
+        /// The sandbox.
+        id: SandboxId,
+    },
+    /// Stops a sandbox and removes its files; the node answers with `SandboxReport`.
     StopSandbox {
         /// The node.
         node: NodeId,

@@ -196,7 +196,26 @@ pub enum Command {
         /// What is so.
         status: SandboxStatus,
     },
-    /// Ends a sandbox.
+    /// Accepts a sandbox and places it on the node that has its snapshot.
+    CreateSandboxOn {
+        /// The sandbox.
+        id: SandboxId,
+        /// What is asked for.
+        spec: Arc<SandboxSpec>,
+        /// The node.
+        node: NodeId,
+    },
+    /// Ends a sandbox and keeps its files.
+    StopSandbox {
+        /// The sandbox.
+        id: SandboxId,
+    },
+    /// Starts a sandbox again, with the files that were kept.
+    StartSandbox {
+        /// The sandbox.
+        id: SandboxId,
+    },
+    /// Ends a sandbox and removes its files.
     DeleteSandbox {
         /// The sandbox.
         id: SandboxId,

@@ -28,7 +28,7 @@ impl State {
         for sandbox in self.sandboxes.values().filter(|s| !s.state.is_final()) {
             if let Some(node) = sandbox.node {
                 let sum = granted.entry(node).or_default();
-                *sum = sum.plus(&sandbox.spec.resources, 1);
+                *sum = sum.plus(&sandbox.spec.reserves(), 1);
             }
         }
         for (id, node) in &self.nodes {
@@ -63,11 +63,11 @@ impl State {
                 usage.resources = usage.resources.plus(&job.granted_on(*no), 1);
             }
         }
-        for sandbox in self.sandboxes.values().filter(|s| !s.state.is_final()) {
+        for sandbox in self.sandboxes.values().filter(|s| s.counts()) {
             let usage = counted.entry(sandbox.spec.namespace.clone()).or_default();
             usage.sandboxes += 1;
             let placed = sandbox.node.is_some_and(|id| self.nodes.contains_key(&id));
-            let lanes = u32::from(placed);
+            let lanes = u32::from(placed && !sandbox.state.is_final());
             usage.resources = usage.resources.plus(&sandbox.spec.resources, lanes);
         }
         counted.retain(|_, usage| *usage != Usage::default());

@@ -27,6 +27,7 @@ mod old;
 mod ranges;
 mod record;
 mod rotation;
+mod sandbox;
 mod seen;
 mod sight;
 mod state;

@@ -144,12 +144,44 @@ impl State {
             (None, _) => None,
         }
         .ok_or_else(|| match self.last_sandbox(text, sight) {
-            Some(over) => {
+            Some(over) if over.is_kept() => {
+let (state, why) = (over.state, &over.message);
+let text = format!("no sandbox {text:?} lives; the last of that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
+Rejection::new(Reason::NotFound, text)
+}
+Some(over) => {
                 let (state, id) = (over.state, over.id);
                 let text = format!("no sandbox {text:?} lives; the last of that name is {state}: see prismctl explain {id}");
                 Rejection::new(Reason::NotFound, text)
             }
             None => not_found("sandbox", text, sight.known(&self.index.sandbox_by_name)),
+        })
+    }
+
+    /// As [`State::find_sandbox`], or else the newest of the name whose files are kept, if those are all of one namespace.
+    ///
+    /// # Errors
+    /// Those of `find_sandbox`.
+    pub fn find_kept_sandbox(
+        &self,
+        text: &str,
+        sight: &Sight,
+    ) -> Result<&SandboxRecord, Rejection> {
+        self.find_sandbox(text, sight).or_else(|none| {
+            let has_files =
+                |s: &SandboxRecord| s.is_kept() || !s.state.is_final() && !s.is_deleted();
+            let mut named = self.sandboxes.values().rev().filter(|s| {
+                s.spec
+                    .name
+                    .as_ref()
+                    .is_some_and(|name| name.as_str() == text)
+                    && sight.looks_in(&s.spec.namespace)
+                    && has_files(s)
+            });
+            named
+                .next()
+                .filter(|last| named.all(|s| s.spec.namespace == last.spec.namespace))
+                .ok_or(none)
         })
     }
 

@@ -102,6 +102,8 @@ pub(crate) struct Index {
     pub usage: BTreeMap<Name, Usage>,
     /// When a living sandbox's time is over, or a dead one is forgotten.
     pub sandbox_timer: BTreeSet<(TimeMs, SandboxId)>,
+    /// Sandboxes that are over, by the node that keeps their files.
+    pub sandboxes_kept: BTreeSet<(NodeId, SandboxId)>,
     pub token_by_hash: BTreeMap<[u8; 32], TokenId>,
     /// When join tokens expire.
     pub join_token_timer: BTreeSet<(TimeMs, TokenId)>,

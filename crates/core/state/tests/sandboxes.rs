@@ -51,12 +51,12 @@ fn a_sandbox_lives_and_ends() {
     let at = w.now;
     report(&mut w, 1, SandboxStatus::Running { at });
     assert_eq!(state(&w, 1), SandboxState::Running);
-    assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(1000, 1536));
+    assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     w.check();
     w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
     assert_eq!(state(&w, 1), SandboxState::Stopping);
     assert!(w.state.desired_for(node_id(0)).sandboxes[0].stop);
-    assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(1000, 1536));
+    assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     report(&mut w, 1, SandboxStatus::Exited(exit(137)));
     assert_eq!(state(&w, 1), SandboxState::Stopped);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 2048));
@@ -114,11 +114,33 @@ fn a_sandbox_dies_with_its_node() {
 }
 
 #[test]
+fn files_are_kept_through_a_stop_and_a_failed_start_until_it_is_deleted() {
+    let (mut w, id) = (World::new(1, 1), sandbox_id(1));
+    let kept = |w: &World| w.state.sandboxes_kept(node_id(0)).count();
+    w.ok(create(1, None));
+    place(&mut w, 1);
+    let at = w.now;
+    report(&mut w, 1, SandboxStatus::Running { at });
+    for command in [Command::StopSandbox { id }, Command::StartSandbox { id }] {
+        w.ok(command);
+        w.check();
+        report(&mut w, 1, SandboxStatus::Gone);
+        w.check();
+        assert_eq!(kept(&w), 1);
+    }
+    w.ok(Command::DeleteSandbox { id });
+    w.check();
+    assert_eq!(kept(&w), 0);
+}
+
+#[test]
 fn a_full_node_takes_no_sandbox() {
     let mut w = World::new(1, 1);
     w.ok(create(1, None));
     w.ok(create(2, None));
     place(&mut w, 1);
+    w.ok(create(3, None));
+    place(&mut w, 3);
     assert_eq!(
         place(&mut w, 2),
         Reply::Assigned {

@@ -7,6 +7,7 @@
 mod fault;
 mod grace;
 mod id;
+mod inside;
 mod lease;
 mod name;
 mod net;
@@ -24,6 +25,7 @@ pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
 pub use id::{
     Fence, Id, IdError, JobId, NodeId, NodeNo, RunId, SandboxId, TaskRef, TokenId, fence_of,
 };
+pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};

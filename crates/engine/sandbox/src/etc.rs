@@ -10,20 +10,22 @@ use std::path::Path;
 const OWN: &[(&str, &str)] = &[
     (
         "passwd",
-        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
+        "root:x:0:0:root:/root:/bin/sh\nuser:x:900:900::/home/user:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
     ),
     (
         "group",
-        "root:x:0:\ntty:x:5:\nusers:x:100:\nnogroup:x:65534:\n",
+        "root:x:0:\ntty:x:5:\nusers:x:100:\nuser:x:900:\nnogroup:x:65534:\n",
     ),
     // Nobody has a password. `su` wants to find that, and the limits that it is to set.
     (
         "shadow",
-        "root:*:19000:0:99999:7:::\nnobody:*:19000:0:99999:7:::\n",
+        "root:*:19000:0:99999:7:::\nuser:*:19000:0:99999:7:::\nnobody:*:19000:0:99999:7:::\n",
     ),
     ("security/limits.conf", ""),
     ("hosts", "127.0.0.1 localhost\n::1 localhost\n"),
     ("resolv.conf", ""),
+    // Root and the other users share it.
+    ("gitconfig", "[safe]\n\tdirectory = /work\n"),
     (
         "nsswitch.conf",
         "passwd: files\ngroup: files\nhosts: files dns\n",
@@ -40,14 +42,17 @@ const SETTINGS: &[&str] = &[
     "adduser.conf",
     "alternatives",
     "bash.bashrc",
+    "chromium.d",
     "debian_version",
     "fonts",
     "gai.conf",
+    "ghostscript",
     "groff",
     "host.conf",
     "inputrc",
     "ld.so.cache",
     "ld.so.conf",
+    "libreoffice",
     "locale.alias",
     "localtime",
     "login.defs",
@@ -55,15 +60,19 @@ const SETTINGS: &[&str] = &[
     "mailcap",
     "manpath.config",
     "maven",
+    "matplotlibrc",
     "mime.types",
     "networks",
+    "nginx/mime.types",
     "octave",
     "octave.conf",
     "os-release",
     "pam.d",
+    "papersize",
     "perl",
     "protocols",
     "services",
+    "shells",
     "skel",
     "ssl/certs/ca-certificates.crt",
     "ssl/certs/java",
@@ -73,6 +82,7 @@ const SETTINGS: &[&str] = &[
     "timezone",
     "vim",
     "vulkan",
+    "xml",
 ];
 
 /// The same with versions in their names.
@@ -99,7 +109,10 @@ impl Stamp {
 
 /// Fills it from the host's.
 pub fn fill(etc: &Path) -> io::Result<()> {
-    fs::create_dir(etc.join("security"))?;
+    for dir in ["security", "nginx"] {
+        fs::create_dir(etc.join(dir))?;
+        fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
+    }
     for (name, text) in OWN {
         fs::write(etc.join(name), text)?;
         fs::set_permissions(etc.join(name), fs::Permissions::from_mode(0o644))?;

@@ -14,6 +14,7 @@
 )]
 
 mod cgroup;
+mod channel;
 mod child;
 mod client;
 mod etc;
@@ -29,13 +30,16 @@ mod seccomp;
 mod slots;
 mod subids;
 mod supervisor;
+mod sysfs;
 mod template;
 mod wire;
 
 pub mod files;
 pub mod image;
 pub mod snapshot;
+pub mod transfer;
 
+pub use channel::open_channel;
 pub use client::{Config, ProcessRuntime};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
 pub use login::Stay;

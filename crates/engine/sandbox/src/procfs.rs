@@ -6,13 +6,46 @@ use std::os::unix::fs::MetadataExt;
 /// Clock ticks per second in `/proc`; fixed in the kernel's interface.
 const TICKS: u64 = 100;
 
-/// Children of a process.
+/// Children of a process, whichever of its threads made them.
 pub fn children(pid: u32) -> Vec<u32> {
-    fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))
-        .unwrap_or_default()
-        .split_whitespace()
-        .filter_map(|p| p.parse().ok())
-        .collect()
+    let mut found = Vec::new();
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let text = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        found.extend(
+            text.split_whitespace()
+                .filter_map(|p| p.parse::<u32>().ok()),
+        );
+    }
+    found
+}
+
+/// Whom a process belongs to.
+#[derive(Clone, Copy, Debug)]
+pub struct Family {
+    pub parent: u32,
+    pub group: u32,
+    pub session: u32,
+    /// The group that has its terminal, if it has one.
+    pub foreground: Option<u32>,
+}
+
+/// That of a process that is there.
+pub fn family(pid: u32) -> Option<Family> {
+    let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    let text = String::from_utf8_lossy(&text);
+    // The name may hold anything, so count from its closing parenthesis.
+    let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').take(6).collect();
+    let number = |i: usize| fields.get(i)?.parse().ok();
+    Some(Family {
+        parent: number(1)?,
+        group: number(2)?,
+        session: number(3)?,
+        foreground: number(5).filter(|group| *group > 1),
+    })
 }
 
 /// Everything that descends from a process, parents first. Bounded.
@@ -50,13 +83,8 @@ pub fn name(pid: u32) -> Option<String> {
 pub fn in_process_group(group: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let is_in = |pid: &u32| {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The name may hold anything, so count from its closing parenthesis: state, parent, group.
-        let rest = text.rsplit_once(") ").map(|(_, rest)| rest);
-        rest.and_then(|rest| rest.split(' ').nth(2)) == Some(&group.to_string())
-    };
-    pids.filter(is_in).collect()
+    pids.filter(|pid| family(*pid).is_some_and(|f| f.group == group))
+        .collect()
 }
 
 /// Processor time of a process and its reaped children in microseconds, and its resident memory in bytes.

@@ -65,6 +65,9 @@ pub const MAX_LAYERS: usize = 128;
 /// Directories that may be links into `/usr` or directories of their own, by the host's age.
 const SYSTEM_DIRS: &[&str] = &["bin", "sbin", "lib", "lib32", "lib64", "libx32"];
 
+/// What packages make at their installation, and their programs in `/usr` do not run without.
+const GENERATED: &[&str] = &["var/lib/texmf"];
+
 /// Runc's list, and more that tells of the host.
 const MASKED: &[&str] = &[
     "acpi",
@@ -218,12 +221,15 @@ fn host_dirs() -> Vec<&'static str> {
         let host = Path::new("/").join(name);
         fs::symlink_metadata(host).is_ok_and(|m| m.is_dir())
     };
-    let all = std::iter::once(&"usr").chain(SYSTEM_DIRS).copied();
+    let all = std::iter::once(&"usr")
+        .chain(SYSTEM_DIRS)
+        .chain(GENERATED)
+        .copied();
     all.filter(is_dir).collect()
 }
 
 fn share(host: &Path, at: &Path) -> io::Result<()> {
-    fs::create_dir(at)?;
+    fs::create_dir_all(at)?;
     let mut tree = mounts::clone_tree(host, true)?;
     tree.restrict(true, None)?;
     tree.attach(at)
@@ -367,7 +373,7 @@ fn skeleton(root: &Path) -> io::Result<()> {
     symlink("/run/lock", root.join("var/lock"))?;
     // The root of it is what a sandbox's `/` looks like.
     fs::set_permissions(root, fs::Permissions::from_mode(0o755))?;
-    for name in SYSTEM_DIRS {
+    for name in SYSTEM_DIRS.iter().chain(GENERATED) {
         let host = Path::new("/").join(name);
         match fs::symlink_metadata(&host) {
             Ok(m) if m.is_symlink() => symlink(fs::read_link(&host)?, root.join(name))?,
@@ -375,5 +381,7 @@ fn skeleton(root: &Path) -> io::Result<()> {
             _ => {}
         }
     }
+    crate::child::user::add_tools(root)?;
+    crate::sysfs::fill(root);
     etc::fill(&root.join("etc"))
 }

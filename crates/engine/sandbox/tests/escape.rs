@@ -113,14 +113,38 @@ fn every_probe_fails_to_escape_from_a_task() {
 
 /// Programs in a running sandbox come in by another way than a task's.
 fn every_probe_fails_to_escape_from_a_program_in_a_sandbox() {
-    let (node, host, probes) = (Node::new(), Host::start(), probes::all());
-    let families = by_family(&probes);
+    from_a_sandbox(&[], &probes::all());
+    if support::is_root() {
+        // A user's way back to root costs `no_new_privs`; nothing else may come of that.
+        let mut probes = probes::all();
+        probes.retain(|p| !["no-new-privs", "own-setuid"].contains(&p.name));
+        let back = ["setpriv", "--reuid=0", "--regid=0", "--clear-groups"].map(str::to_owned);
+        from_a_sandbox(
+            &prism_types::with_user(
+                Some("user".to_owned()),
+                back.into_iter()
+                    .chain(
+                        "env -u HOME -u USER -u LOGNAME"
+                            .split(' ')
+                            .map(str::to_owned),
+                    )
+                    .collect(),
+            ),
+            &probes,
+        );
+    }
+}
+
+fn from_a_sandbox(before: &[String], probes: &[Probe]) {
+    let (node, host) = (Node::new(), Host::start());
+    let families = by_family(probes);
     for (family, probes) in &families {
         let name = format!("box-{family}");
         node.rt()
             .launch(vec![furnished(node.sandbox(&name), probes)])
             .unwrap();
         let mut exec = node.exec(family, &name, ARGV);
+        exec.program.argv.splice(..0, before.iter().cloned());
         exec.program.env.extend(env(&host, "/work/here"));
         node.rt().exec(exec).unwrap();
     }

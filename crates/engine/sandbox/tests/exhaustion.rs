@@ -470,8 +470,8 @@ fn a_sandbox_that_fills_its_disk() {
     launch.program = None;
     launch.limits.timeout = None;
     street.node.rt().launch(vec![launch]).unwrap();
-    let script =
-        "n=0; while :; do n=$((n+1)); head -c 1000000 /dev/zero > /work/$n; sleep 0.02; done";
+    // One that takes no refusal of its writes.
+    let script = "n=0; while :; do n=$((n+1)); ulimit -S -f $(ulimit -H -f); head -c 2000000 /dev/zero > /work/$n; sleep 0.02; done";
     let exec = street.node.exec("writer", "guilty", &["sh", "-c", script]);
     street.node.rt().exec(exec).unwrap();
     street.neighbourly();

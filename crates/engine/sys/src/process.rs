@@ -103,6 +103,8 @@ pub struct Plan {
     pub sibling: bool,
     /// Make terminal 0 the controlling one.
     pub terminal: bool,
+    /// Ignore SIGXFSZ.
+    pub outlives_full_disk: bool,
     /// Die with the parent.
     pub die_with_parent: bool,
     /// The record of the run, which tells whether to leave the processors that those who start it keep to.
@@ -125,6 +127,7 @@ impl Plan {
                 .collect::<Result<_, _>>()?,
             sibling: false,
             terminal: false,
+            outlives_full_disk: false,
             die_with_parent: false,
             entry: None,
         })
@@ -184,6 +187,9 @@ fn become_program(exec: &Exec<'_>) -> i32 {
         }
         for signal in [libc::SIGPIPE, libc::SIGHUP, libc::SIGINT, libc::SIGCHLD] {
             libc::signal(signal, libc::SIG_DFL);
+        }
+        if exec.plan.outlives_full_disk {
+            libc::signal(libc::SIGXFSZ, libc::SIG_IGN);
         }
         let mut none: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&raw mut none);
@@ -294,6 +300,19 @@ pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<Ended>> {
         // SAFETY: both pointers are to live locals.
         match check(unsafe { libc::wait4(pid, &raw mut status, flags, &raw mut usage) }) {
             Ok(0) => return Ok(None),
+            // A child that asked to be traced by its parent has not ended. It is let go, with the signal that it stopped for.
+            Ok(pid) if libc::WIFSTOPPED(status) => {
+                let signal = Some(libc::WSTOPSIG(status)).filter(|s| *s != libc::SIGTRAP);
+                // SAFETY: no memory is passed.
+                unsafe {
+                    libc::ptrace(
+                        libc::PTRACE_DETACH,
+                        pid,
+                        0usize,
+                        libc::c_long::from(signal.unwrap_or(0)),
+                    )
+                };
+            }
             Ok(pid) => {
                 return Ok(Some(Ended {
                     pid: u32::try_from(pid).expect("a process number is positive"),
@@ -478,4 +497,15 @@ pub fn children_usage() -> (u64, u64) {
 
 fn micros(t: libc::timeval) -> u64 {
     u64::try_from(t.tv_sec * 1_000_000 + t.tv_usec).unwrap_or_default()
+}
+
+/// Takes back what whoever started this process had it ignore, as a script does for `program &`: all that it starts would inherit that.
+pub fn heed_signals() {
+    use libc::{SIGALRM, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH};
+    for signal in [
+        SIGALRM, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH,
+    ] {
+        // SAFETY: SIG_DFL is a valid disposition; no handler of ours is involved.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
 }

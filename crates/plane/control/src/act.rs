@@ -16,6 +16,7 @@ impl Control {
     /// Carries out the actions of a round, and tells workers which jobs are over.
     pub(crate) async fn act(&self, actions: Vec<Action>, over: &[JobId]) {
         let mut starts: BTreeMap<NodeId, Vec<SandboxId>> = BTreeMap::new();
+        let mut halts: BTreeMap<NodeId, Vec<SandboxId>> = BTreeMap::new();
         let mut stops = starts.clone();
         for action in merge(actions) {
             match action {
@@ -48,11 +49,15 @@ impl Control {
                 }
                 Action::Recall { node, job } => self.tell(node, ToWorker::Recall(job)),
                 Action::StartSandbox { node, id } => starts.entry(node).or_default().push(id),
+                Action::HaltSandbox { node, id } => halts.entry(node).or_default().push(id),
                 Action::StopSandbox { node, id } => stops.entry(node).or_default().push(id),
             }
         }
         for (node, ids) in starts {
             self.start_sandboxes(node, ids).await;
+        }
+        for (node, ids) in halts {
+            self.tell(node, ToWorker::SandboxHalt(ids));
         }
         for (node, ids) in stops {
             self.tell(node, ToWorker::SandboxStop(ids));

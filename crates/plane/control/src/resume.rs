@@ -9,7 +9,8 @@ use prism_link::resume::{Compared, Item, Phase, Summary, compare};
 use prism_link::{ControlEnd, Hello, Holding, SandboxStatus, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, State, TaskResult};
 use prism_types::{
-    JobId, NodeId, Reason, Rejection, RunReport, SandboxId, StopCause, TaskRef, TimeMs,
+    JobId, NodeId, Reason, Rejection, RunReport, SandboxId, SandboxState, StopCause, TaskRef,
+    TimeMs,
 };
 use tokio::sync::mpsc;
 
@@ -299,16 +300,41 @@ impl Control {
             return;
         }
         let desired = self.read(|s| s.desired_for(node)).await;
-        let mut start = Vec::new();
-        let mut stop = Vec::new();
-        for sandbox in &desired.sandboxes {
-            match sandbox.stop {
-                true => stop.push(sandbox.id),
-                false if held.sandboxes.contains(&sandbox.id) => {}
-                false => start.push(sandbox.id),
+        let start = desired
+            .sandboxes
+            .iter()
+            .filter(|s| !s.stop && !held.sandboxes.contains(&s.id));
+        self.start_sandboxes(node, start.map(|s| s.id).collect())
+            .await;
+        // As it is at the moment at which it is said.
+        self.read(|s| self.tell_ended_sandboxes(node, s)).await;
+    }
+
+    /// Which sandboxes of a node are to end, and whose files stay.
+    fn tell_ended_sandboxes(&self, node: NodeId, state: &State) {
+        let here = state
+            .node(node)
+            .into_iter()
+            .flat_map(|n| n.sandboxes())
+            .filter_map(|id| state.sandbox(*id));
+        let (mut kept, mut halt, mut stop) = (
+            Vec::from_iter(state.sandboxes_kept(node)),
+            Vec::new(),
+            Vec::new(),
+        );
+        for sandbox in here {
+            match sandbox.state {
+                SandboxState::Running => {}
+                _ if sandbox.is_deleted() => stop.push(sandbox.id),
+                SandboxState::Stopping => halt.push(sandbox.id),
+                _ => kept.push(sandbox.id),
             }
         }
-        self.start_sandboxes(node, start).await;
+        kept.extend(&halt);
+        self.tell(node, ToWorker::SandboxesKept(kept));
+        if !halt.is_empty() {
+            self.tell(node, ToWorker::SandboxHalt(halt));
+        }
         self.tell(node, ToWorker::SandboxStop(stop));
     }
 

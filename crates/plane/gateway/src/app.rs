@@ -185,6 +185,10 @@ fn openapi(app: &App) -> Response<Body> {
 }
 
 /// Runs the handler of an operation.
+#[expect(
+    clippy::too_many_lines,
+    reason = "a table, with a line for each and no catch-all"
+)]
 pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answered<Response<Body>> {
     match route.op {
         Op::Health => health::get(app, &ask).await,
@@ -234,6 +238,17 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::FileGet => files::get(app, &ask).await,
         Op::FilePut => files::put(app, ask).await,
         Op::FileDelete => files::delete(app, &ask).await,
+        Op::SandboxStop => sandboxes::stop(app, &ask).await,
+        Op::SandboxStart => sandboxes::start(app, &ask).await,
+        Op::ExecEvents => execs::events(app, ask).await,
+        Op::ArchiveGet => files::pack(app, &ask).await,
+        Op::ArchivePut => files::unpack(app, &ask).await,
+        Op::ChannelOpen => crate::channels::open(app, &ask).await,
+        Op::ChannelRead => crate::channels::read(app, &ask).await,
+        Op::ChannelWrite => crate::channels::write(app, &ask).await,
+        Op::ChannelClose => crate::channels::close(app, &ask).await,
+        Op::SnapshotListAll => snapshots::list_all(app, &ask).await,
+        Op::SnapshotDelete => snapshots::delete(app, &ask).await,
         Op::SnapshotList => snapshots::list(app, &ask).await,
         Op::SnapshotCreate => snapshots::create(app, ask).await,
         Op::TokenCreate => tokens::create(app, ask).await,

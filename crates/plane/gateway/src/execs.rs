@@ -15,7 +15,7 @@ use prism_types::{Reason, SandboxId, parse_duration};
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
-use crate::sandboxes::place;
+use crate::sandboxes::{Place, place};
 use crate::stream::{self, Gone, Sink};
 use crate::tap::Tap;
 use crate::{answer, list, output};
@@ -73,7 +73,7 @@ fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
     }
     Ok(ExecRequest {
         id,
-        argv: body.argv,
+        argv: prism_types::with_user(body.user, body.argv),
         env: env.into_iter().collect(),
         cwd: body.cwd,
         stdin: body.stdin.unwrap_or(false),
@@ -124,27 +124,39 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     if !streams {
         return answer::json(&output::exec(info));
     }
+    Ok(streamed(app, place, exec, ask))
+}
+
+/// `GET /sandboxes/{id}/execs/{exec}/events`
+pub(crate) async fn events(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+    let place = place(app, &ask, true).await?;
+    let info = place
+        .node
+        .exec_info(place.id, ask.param("exec")?.to_owned(), None)
+        .await?;
+    Ok(streamed(app, place, info.id, ask))
+}
+
+fn streamed(app: &Arc<App>, place: Place, exec: String, ask: Ask) -> Response<Body> {
     let streamer = Streamer {
+        app: app.clone(),
         node: place.node,
         sandbox: place.id,
         exec,
         request_id: ask.request_id,
     };
     let stop = app.stop.clone();
-    Ok(stream::answer(
-        app,
-        "application/x-ndjson",
-        move |sink| async move {
-            tokio::select! {
-                () = stop.cancelled() => sink.break_off("the server stops").await,
-                () = sink.gone() => {}
-                () = streamer.run(&sink) => {}
-            }
-        },
-    ))
+    stream::answer(app, "application/x-ndjson", move |sink| async move {
+        tokio::select! {
+            () = stop.cancelled() => sink.break_off("the server stops").await,
+            () = sink.gone() => {}
+            () = streamer.run(&sink) => {}
+        }
+    })
 }
 
 struct Streamer {
+    app: Arc<App>,
     node: Arc<dyn NodeService>,
     sandbox: SandboxId,
     exec: String,
@@ -201,7 +213,21 @@ impl Streamer {
             let info = self
                 .node
                 .exec_info(self.sandbox, self.exec.clone(), Some(WAIT));
-            if let Some(report) = info.await?.report {
+            if let Some(mut report) = info.await?.report {
+                if report.cause == prism_types::StopCause::Requested {
+                    let why = self
+                        .app
+                        .control
+                        .read(|s| {
+                            s.sandbox(self.sandbox)
+                                .and_then(|b| crate::jobs::some(&b.message))
+                        })
+                        .await;
+                    report.detail = format!(
+                        "its sandbox was ended: {}",
+                        why.as_deref().unwrap_or("it was stopped")
+                    );
+                }
                 let last = ExecEvent {
                     exit: Some(output::exit(&report)),
                     ..ExecEvent::empty()
@@ -228,8 +254,9 @@ impl Streamer {
                 // The rest of the character comes with the next piece.
                 chunk.data.truncate(whole);
             }
+            let dropped = chunk.offset > offset;
             offset = chunk.offset + chunk.data.len() as u64;
-            if !chunk.data.is_empty() {
+            if dropped || !chunk.data.is_empty() {
                 let event = event(stream, chunk.offset, &chunk.data);
                 tap.send(sink, answer::line(&event), offset).await?;
             }

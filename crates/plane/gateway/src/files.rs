@@ -7,9 +7,11 @@ use axum::http::Response;
 use prism_api::{FileList, Written};
 use prism_spec::TASK_DIR;
 use prism_state::Subject;
+use prism_types::{Endpoint, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
+use crate::channels::Channel;
 use crate::refuse::{Answered, Refusal};
 use crate::sandboxes::place;
 use crate::{answer, output, stream};
@@ -34,10 +36,48 @@ fn path_of(ask: &Ask) -> Answered<String> {
     if path.split('/').any(|part| part.len() > 255) {
         return Err(bad("has a name of more than 255 bytes"));
     }
+    Ok(absolute(path))
+}
+
+/// A path in a sandbox; relative ones are beneath its working directory.
+pub(crate) fn absolute(path: &str) -> String {
     match path.starts_with('/') {
-        true => Ok(path.to_owned()),
-        false => Ok(format!("{TASK_DIR}/{path}")),
+        true => path.to_owned(),
+        false => format!("{TASK_DIR}/{path}"),
     }
+}
+
+pub(crate) async fn pack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let to = Endpoint::Pack(vec![path_of(ask)?]);
+    Ok(Channel::open(&place(app, ask, false).await?, to)
+        .await?
+        .answer(app, true))
+}
+
+pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let path = path_of(ask)?;
+    let place = place(app, ask, false).await?;
+    if ask.body.get(257..262) != Some(b"ustar") {
+        return Err(Refusal::invalid(
+            "the body is to be a tar archive that is not compressed",
+        ));
+    }
+    let work = async {
+        let channel = Channel::open(&place, Endpoint::Unpack(format!("{path}/"))).await?;
+        let mut rest = ask.body.clone();
+        // Closing it says why it takes no more.
+        while !rest.is_empty()
+            && let Ok(taken) = channel.write(rest.clone(), false).await
+        {
+            rest = rest.slice(taken..);
+        }
+        channel.close().await
+    };
+    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    answer::json(&Written {
+        path,
+        bytes: ask.body.len() as u64,
+    })
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -53,6 +93,13 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             .node
             .file_read(place.id, path.clone(), offset, app.streams.piece())
             .await?;
+        if !first.end {
+            // Held open, so that all pieces are of one version. A node of an earlier release reads it by its name for each.
+            match Channel::open(&place, Endpoint::File(path.clone(), offset)).await {
+                Err(e) if e.reason == Reason::Unsupported => {}
+                opened => return Ok(opened?.answer(app, true)),
+            }
+        }
         let copy = move |sink: stream::Sink| async move {
             let mut chunk = first;
             loop {

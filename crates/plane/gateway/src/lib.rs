@@ -13,6 +13,7 @@ mod auth;
 mod backups;
 mod ca;
 mod certificates;
+mod channels;
 mod client;
 mod cluster;
 mod config;

@@ -1,7 +1,7 @@
-//! Reports, execs, files and snapshots of a node, in wire types.
+//! Reports, execs and files of a node, in wire types.
 
-use prism_api::{ExecView, ExitView, FileEntryView, FileType, SnapshotView, Stream};
-use prism_link::{ExecInfo, FileEntry, FileKind, SnapshotInfo};
+use prism_api::{ExecView, ExitView, FileEntryView, FileType, Stream};
+use prism_link::{ExecInfo, FileEntry, FileKind};
 use prism_types::{ExitStatus, RunReport};
 
 use crate::jobs::some;
@@ -30,7 +30,7 @@ pub(crate) fn exec(info: ExecInfo) -> ExecView {
     ExecView {
         exit: info.report.as_ref().map(exit),
         id: info.id,
-        argv: info.argv,
+        argv: prism_types::split_user(&info.argv).1.to_vec(),
         started: info.started,
     }
 }
@@ -48,16 +48,6 @@ pub(crate) fn file(entry: FileEntry) -> FileEntryView {
         mode: entry.mode,
         modified: entry.modified,
         target: entry.target,
-    }
-}
-
-pub(crate) fn snapshot(info: SnapshotInfo) -> SnapshotView {
-    SnapshotView {
-        id: info.id,
-        sandbox: info.sandbox,
-        bytes: info.bytes,
-        files: info.files,
-        created: info.created,
     }
 }
 

@@ -256,6 +256,7 @@ async fn serve(
     };
     if let Some(caller) = &caller
         && route.changes()
+        && route.op != Op::ChannelWrite
     {
         let (token, role) = (caller.token, caller.role);
         tracing::info!(%request_id, route = route.op.name(), path = parts.uri.path(), %token, %role, "change");
@@ -321,7 +322,7 @@ async fn whole(app: &App, response: Response<Body>) -> Answered<Response<Body>> 
 }
 
 /// Refuses what needs room that the disk does not have. What runs, what ends and what is asked goes on.
-fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
+pub(crate) fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
     let Some(gauge) = &app.config.disk else {
         return Ok(());
     };
@@ -351,6 +352,7 @@ fn adds(op: Op) -> bool {
             | Op::SnapshotCreate
             | Op::ImageLoad
             | Op::FilePut
+            | Op::ArchivePut
             | Op::TokenCreate
             | Op::CaIssue
             | Op::JoinTokenCreate

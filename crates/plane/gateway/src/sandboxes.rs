@@ -1,11 +1,10 @@
 //! `/sandboxes`: listing, reading, ending; and finding the node that has one.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
-use futures::stream::{FuturesUnordered, StreamExt};
+
 use prism_api::{SandboxView, TimeoutBody};
 use prism_link::NodeService;
 use prism_spec::ImageRef;
@@ -39,10 +38,12 @@ fn view(state: &State, record: &SandboxRecord) -> SandboxView {
         labels: spec.labels.clone(),
         created: record.created,
         started: record.started,
-        finished: record.finished,
+        finished: record.finished.filter(|_| record.state.is_final()),
         expires: record.expires,
         reason: record.reason,
         message: jobs::some(&record.message),
+        kept: record.is_kept().then_some(true),
+        kept_until: record.due().filter(|_| record.is_kept()),
     }
 }
 
@@ -50,14 +51,14 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let filter = Filter::of(ask)?;
     let limit = limit(ask)?;
     let before: Option<SandboxId> = cursor(ask, "s")?;
-    let all = ask.query.flag("all");
+    let (all, kept) = (ask.query.flag("all"), ask.query.flag("kept"));
     let items = app
         .control
         .read(|s| {
             s.sandboxes()
                 .rev()
                 .filter(|b| before.is_none_or(|id| b.id < id))
-                .filter(|b| all || !b.state.is_final())
+                .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
                 .filter(|b| filter.takes(&b.spec.labels, &b.spec.namespace))
                 .take(limit + 1)
                 .map(|b| view(s, b))
@@ -74,6 +75,45 @@ async fn id_of(app: &App, ask: &Ask) -> Answered<SandboxId> {
         .control
         .read(|s| s.find_sandbox(text, &sight).map(|b| b.id));
     Ok(found.await?)
+}
+
+/// The sandbox of the request; a name that no living one has means the last one whose files are kept.
+pub(crate) async fn with_files(app: &App, ask: &Ask) -> Answered<SandboxRecord> {
+    let (text, sight) = (ask.param("id")?, ask.sight());
+    Ok(app
+        .control
+        .read(|s| s.find_kept_sandbox(text, &sight).cloned())
+        .await?)
+}
+
+pub(crate) async fn stop(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let id = with_files(app, ask).await?.id;
+    // A node that would not keep the files refuses this.
+    place_of(app, id, true).await?.node.is_stopped(id).await?;
+    app.propose(ask, Command::StopSandbox { id }).await?;
+    submit::past(app, id, &[SandboxState::Stopping]).await;
+    by_id(app, id).await
+}
+
+pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let id = with_files(app, ask).await?.id;
+    let state = submit::past(app, id, &[SandboxState::Stopping]).await;
+    if state.is_some_and(SandboxState::is_final)
+        && !place_of(app, id, true).await?.node.is_stopped(id).await?
+        && app
+            .control
+            .read(|s| s.sandbox(id).is_some_and(SandboxRecord::is_kept))
+            .await
+    {
+        return Err(Refusal::new(
+            Reason::WrongState,
+            format!("sandbox {id} is still ending on its node; try again in a moment"),
+        )
+        .retryable());
+    }
+    app.propose(ask, Command::StartSandbox { id }).await?;
+    submit::settled(app, id).await;
+    by_id(app, id).await
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -93,7 +133,7 @@ pub(crate) async fn by_id(app: &Arc<App>, id: SandboxId) -> Answered<Response<Bo
 }
 
 pub(crate) async fn delete(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = id_of(app, &ask).await?;
+    let id = with_files(app, &ask).await?.id;
     let command = Command::DeleteSandbox { id };
     app.propose(&ask, command).await?;
     by_id(app, id).await
@@ -111,6 +151,7 @@ pub(crate) async fn timeout(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
 }
 
 /// A sandbox and the node that has it.
+#[derive(Clone)]
 pub(crate) struct Place {
     pub(crate) id: SandboxId,
     pub(crate) node: Arc<dyn NodeService>,
@@ -119,7 +160,16 @@ pub(crate) struct Place {
 /// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
 /// (its output and snapshots may still be there) is found as well.
 pub(crate) async fn place(app: &App, ask: &Ask, over: bool) -> Answered<Place> {
-    let id = id_of(app, ask).await?;
+    let id = if over {
+        with_files(app, ask).await?.id
+    } else {
+        id_of(app, ask).await?
+    };
+    place_of(app, id, over).await
+}
+
+/// The same by its id.
+pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<Place> {
     let mut state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
     if matches!(state, Some(SandboxState::Pending | SandboxState::Starting)) {
         state = submit::settled(app, id).await;
@@ -130,10 +180,15 @@ pub(crate) async fn place(app: &App, ask: &Ask, over: bool) -> Answered<Place> {
     };
     if state != Some(SandboxState::Running) && !(over && record.node.is_some()) {
         let why = jobs::some(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
+        let then = if record.is_kept() {
+            format!(", and its files are kept: prismctl sandbox start {id}")
+        } else {
+            String::new()
+        };
         return Err(Refusal::new(
             Reason::WrongState,
             format!(
-                "sandbox {id} is {}{why}; only a running one can be used",
+                "sandbox {id} is {}{why}; only a running one can be used{then}",
                 record.state
             ),
         )
@@ -147,49 +202,4 @@ pub(crate) async fn place(app: &App, ask: &Ask, over: bool) -> Answered<Place> {
         )
         .retryable()),
     }
-}
-
-/// How long a node may take to say which snapshots it has.
-const NODE_WAIT: Duration = Duration::from_secs(5);
-
-/// Refuses a snapshot unless it is of a sandbox that is there for whoever asks.
-pub(crate) async fn snapshot_there(app: &App, ask: &Ask, snapshot: &str) -> Answered<()> {
-    let nodes: Vec<_> = app
-        .control
-        .read(|s| s.nodes().map(|n| n.record().id).collect())
-        .await;
-    let live = nodes.into_iter().filter_map(|id| app.control.node(id));
-    let mut asked: FuturesUnordered<_> = live
-        .map(|node| async move { tokio::time::timeout(NODE_WAIT, node.snapshots(None)).await })
-        .collect();
-    let mut silent = 0;
-    while let Some(told) = asked.next().await {
-        let Ok(Ok(all)) = told else {
-            silent += 1;
-            continue;
-        };
-        let Some(found) = all.into_iter().find(|s| s.id == snapshot) else {
-            continue;
-        };
-        let sees = |s: &State| {
-            let origin = s.sandbox(found.sandbox);
-            origin.is_some_and(|b| ask.sees(&b.spec.namespace))
-        };
-        if app.control.read(sees).await {
-            return Ok(());
-        }
-    }
-    let shown: String = snapshot.chars().take(80).collect();
-    if silent > 0 {
-        return Err(Refusal::new(
-            Reason::Lost,
-            format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not answer; nothing was changed, try again when they are back: prismctl node ls"),
-        )
-        .retryable()
-        .detail("field", "snapshot"));
-    }
-    Err(Refusal::not_found(format!(
-        "there is no snapshot {shown:?} of a sandbox that this token sees"
-    ))
-    .detail("field", "snapshot"))
 }

@@ -1,38 +1,242 @@
-//! `/sandboxes/{id}/snapshots`.
+//! Snapshots. Each lies on the node where it was taken, and belongs to the namespace of its sandbox.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
-use prism_state::Subject;
+use prism_link::{NodeError, NodeService, Snapshot, SnapshotCall};
+use prism_spec::{ImageRef, SandboxSpec};
+use prism_state::{State, Subject};
+use prism_types::{Name, NodeId, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
-use crate::sandboxes::place;
-use crate::{answer, list, output};
+use crate::sandboxes::{self, place};
+use crate::{answer, list};
+
+/// How long a node may take to say which snapshots it has.
+const NODE_WAIT: Duration = Duration::from_secs(5);
+
+/// A snapshot, and where it is.
+struct Found {
+    view: SnapshotView,
+    image: Option<ImageRef>,
+    node: (NodeId, Arc<dyn NodeService>),
+}
+
+/// One of an earlier release has a namespace only while its sandbox is remembered.
+fn namespace_of(state: &State, snapshot: &Snapshot) -> Option<Name> {
+    let of_sandbox = || Some(&state.sandbox(snapshot.info.sandbox)?.spec.namespace);
+    snapshot
+        .origin
+        .as_ref()
+        .map(|origin| &origin.namespace)
+        .or_else(of_sandbox)
+        .cloned()
+}
+
+fn view(state: &State, snapshot: Snapshot) -> SnapshotView {
+    let namespace = namespace_of(state, &snapshot).map(|name| name.to_string());
+    let Snapshot { info, origin } = snapshot;
+    SnapshotView {
+        id: info.id,
+        sandbox: info.sandbox,
+        bytes: info.bytes,
+        files: info.files,
+        created: info.created,
+        name: origin
+            .and_then(|origin| origin.name)
+            .map(|name| name.to_string()),
+        namespace,
+    }
+}
+
+async fn of_node(node: &dyn NodeService) -> Result<Vec<Snapshot>, NodeError> {
+    match node.snapshot_call(SnapshotCall::List).await {
+        Err(e) if e.reason == Reason::Unsupported => Ok(node
+            .snapshots(None)
+            .await?
+            .into_iter()
+            .map(|info| Snapshot { info, origin: None })
+            .collect()),
+        listed => listed,
+    }
+}
+
+/// All that are there for whoever asks, oldest first, and how many nodes did not say.
+async fn seen(app: &App, ask: &Ask) -> (Vec<Found>, usize) {
+    let nodes: Vec<NodeId> = app
+        .control
+        .read(|s| s.nodes().map(|n| n.record().id).collect())
+        .await;
+    let asked = nodes.iter().map(|id| async {
+        let node = app.control.node(*id)?;
+        let all = tokio::time::timeout(NODE_WAIT, of_node(&*node))
+            .await
+            .ok()?
+            .ok()?;
+        Some(((*id, node), all))
+    });
+    let told: Vec<_> = futures::future::join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .collect();
+    let (silent, sight) = (nodes.len() - told.len(), ask.sight());
+    let sees = |state: &State, snapshot: &Snapshot| {
+        // A namespace that was made later only has the same name.
+        let namespace = namespace_of(state, snapshot).and_then(|name| state.namespace(&name));
+        sight.only.is_none()
+            || namespace.is_some_and(|n| {
+                sight.sees(&n.name) && n.created.0 <= snapshot.info.sandbox.0.unix_ms()
+            })
+    };
+    let mut found = Vec::new();
+    app.control
+        .read(|state| {
+            for (node, all) in told {
+                found.extend(
+                    all.into_iter()
+                        .filter(|s| sees(state, s))
+                        .map(|snapshot| Found {
+                            image: snapshot.origin.as_ref().map(|origin| origin.image.clone()),
+                            view: view(state, snapshot),
+                            node: node.clone(),
+                        }),
+                );
+            }
+        })
+        .await;
+    found.sort_by(|a, b| a.view.id.cmp(&b.view.id));
+    (found, silent)
+}
+
+fn is_called(view: &SnapshotView, name: &str, within: Option<&str>) -> bool {
+    view.name.as_deref() == Some(name) && (within.is_none() || view.namespace.as_deref() == within)
+}
+
+async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answered<Found> {
+    let (mut all, silent) = seen(app, ask).await;
+    all.retain(|s| s.view.id == text || is_called(&s.view, text, within));
+    let shown: String = text.chars().take(80).collect();
+    let refusal = match (all.pop(), all.pop()) {
+        (Some(one), None) => return Ok(one),
+        (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("the snapshots {} and {} are both called {shown:?}: say which by its id", one.view.id, other.view.id)),
+        (None, _) if silent > 0 => Refusal::new(
+            Reason::Lost,
+            format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not answer; nothing was changed, try again when they are back: prismctl node ls"),
+        ).retryable(),
+        (None, _) => Refusal::not_found(format!("there is no snapshot {shown:?} that this token sees")),
+    };
+    Err(refusal.detail("field", "snapshot"))
+}
+
+/// Puts the id and the image of its snapshot into a spec, and answers the node that it must start on if there is a choice.
+pub(crate) async fn resolve(
+    app: &App,
+    ask: &Ask,
+    spec: &mut SandboxSpec,
+) -> Answered<Option<NodeId>> {
+    let Some(text) = &spec.snapshot else {
+        return Ok(None);
+    };
+    let found = find(app, ask, text, Some(spec.namespace.as_str())).await?;
+    spec.snapshot = Some(found.view.id);
+    if let Some(image) = found.image.filter(|_| spec.image == ImageRef::Host) {
+        spec.image = image;
+    }
+    let several = app.control.read(|s| s.nodes().nth(1).is_some()).await;
+    Ok(several.then_some(found.node.0))
+}
 
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let place = place(app, ask, true).await?;
-    let all = place.node.snapshots(Some(place.id)).await?;
-    let mut views: Vec<SnapshotView> = all.into_iter().map(output::snapshot).collect();
+    let its = of_node(&*place.node)
+        .await?
+        .into_iter()
+        .filter(|s| s.info.sandbox == place.id);
+    let mut views: Vec<SnapshotView> = app
+        .control
+        .read(|state| its.map(|s| view(state, s)).collect())
+        .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
     answer::json(&list::slice(ask, views, "p", |s| s.id.clone())?)
 }
 
+pub(crate) async fn list_all(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let within = ask.query.text("namespace");
+    let views = seen(app, ask).await.0.into_iter().map(|found| found.view);
+    let views = views.filter(|s| within.is_none() || s.namespace.as_deref() == within);
+    answer::json(&list::slice(
+        ask,
+        views.collect(),
+        "p",
+        |s: &SnapshotView| s.id.clone(),
+    )?)
+}
+
+pub(crate) async fn delete(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let found = find(app, ask, ask.param("id")?, ask.query.text("namespace")).await?;
+    let work = found
+        .node
+        .1
+        .snapshot_call(SnapshotCall::Remove(found.view.id.clone()));
+    app.on_node(ask, Subject::Sandbox(found.view.sandbox), work)
+        .await?;
+    answer::json(&found.view)
+}
+
 pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let place = place(app, &ask, false).await?;
+    let name = ask.query.text("name").map(str::parse::<Name>).transpose();
+    let name = name.map_err(|why| {
+        Refusal::invalid(format!("query parameter name: {why}")).detail("field", "name")
+    })?;
+    let sandbox = sandboxes::with_files(app, &ask).await?;
+    let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
     let take = async {
-        let work = place.node.snapshot(place.id);
-        let info = app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
-        let json = serde_json::to_vec(&output::snapshot(info)).map_err(|e| {
-            Refusal::new(
-                prism_types::Reason::Internal,
-                format!("the answer cannot be written: {e}"),
-            )
+        let work = async {
+            match &name {
+                None => Ok(vec![Snapshot {
+                    info: place.node.snapshot(place.id).await?,
+                    origin: None,
+                }]),
+                Some(_) => {
+                    place
+                        .node
+                        .snapshot_call(SnapshotCall::Take(place.id, name.clone()))
+                        .await
+                }
+            }
+        };
+        if let Some(name) = &name
+            && seen(app, &ask).await.0.iter().any(|s| {
+                is_called(
+                    &s.view,
+                    name.as_str(),
+                    Some(sandbox.spec.namespace.as_str()),
+                )
+            })
+        {
+            return Err(Refusal::new(
+                Reason::Conflict,
+                format!(
+                    "there is a snapshot {name} already; use another name, or remove it: prismctl sandbox snapshot --rm {name}"
+                ),
+            ));
+        }
+        let taken = app
+            .on_node(&ask, Subject::Sandbox(place.id), work)
+            .await?
+            .pop();
+        let taken = taken.ok_or_else(|| {
+            Refusal::new(Reason::Internal, "the node says nothing of the snapshot")
         })?;
-        Ok(json.into())
+        Ok(answer::line(
+            &app.control.read(|state| view(state, taken)).await,
+        ))
     };
     let json = app.replays.once(ask.key.as_ref(), take).await?;
     Ok(answer::of("application/json", json))

@@ -103,16 +103,18 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
     } else {
         &ask.body
     };
-    let spec = Arc::new(parse_sandbox_wire(body)?);
+    let mut spec = parse_sandbox_wire(body)?;
     let sight = ask.sight();
     let there = |s: &State| s.find_namespace(spec.namespace.as_str(), &sight).map(drop);
     app.control.read(there).await?;
-    if let Some(snapshot) = spec.snapshot.as_deref().filter(|_| sight.only.is_some()) {
-        sandboxes::snapshot_there(app, &ask, snapshot).await?;
-    }
+    let node = crate::snapshots::resolve(app, &ask, &mut spec).await?;
+    let spec = Arc::new(spec);
     let (ms, entropy) = app.control.mint();
     let id = SandboxId::new(ms, entropy);
-    let command = Command::CreateSandbox { id, spec };
+    let command = match node {
+        Some(node) => Command::CreateSandboxOn { id, spec, node },
+        None => Command::CreateSandbox { id, spec },
+    };
     let id = match app.propose(&ask, command).await? {
         Reply::SandboxCreated { id } => id,
         other => return Err(unexpected(&other)),
@@ -125,13 +127,22 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
 
 /// Waits until a sandbox neither waits nor starts, or for as long as is configured; answers with its state then.
 pub(crate) async fn settled(app: &App, id: SandboxId) -> Option<SandboxState> {
+    past(app, id, &[SandboxState::Pending, SandboxState::Starting]).await
+}
+
+/// The same for any states.
+pub(crate) async fn past(
+    app: &App,
+    id: SandboxId,
+    states: &[SandboxState],
+) -> Option<SandboxState> {
     let deadline = tokio::time::Instant::now() + app.config.start_wait;
     let wait = app.control.await_sandbox(id);
     loop {
         let change = wait.change();
         let state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
         match state {
-            Some(SandboxState::Pending | SandboxState::Starting) => {}
+            Some(state) if states.contains(&state) => {}
             other => return other,
         }
         tokio::select! {

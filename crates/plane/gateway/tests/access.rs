@@ -292,7 +292,9 @@ async fn change_everything(server: &Server, a: &As<'_>) -> String {
     a.post(&at("/exec"), json!({"argv": ["cat"], "id": "e2"}))
         .await;
     a.post(&at("/signal"), json!({"signal": "TERM"})).await;
-    a.post(&at("/snapshots"), none.clone()).await;
+    for verb in ["/snapshots", "/stop", "/start"] {
+        a.post(&at(verb), none.clone()).await;
+    }
     // Not the 1 h that it has: within the same millisecond that would change nothing.
     a.post(&at("/timeout"), json!({"timeout": "2h"})).await;
     let file = at("/files?path=/work/f");
@@ -346,6 +348,8 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::JobCancel, Op::JobPause, Op::JobResume, Op::SweepCancel, Op::SweepExtend, Op::SweepFinish, Op::SweepPause, Op::SweepResume,
         Op::NodeRemove, Op::PeerRemove, Op::JoinTokenCreate, Op::JoinTokenRevoke, Op::ExecInput, Op::ExecResize,
         Op::CaIssue, Op::CaRotate,
+        // The first three need a real node; the end-to-end tests of sandboxes look for their audit.
+        Op::ArchivePut, Op::ChannelOpen, Op::SnapshotDelete, Op::ChannelWrite, Op::ChannelClose,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
         Op::ClusterRestore,
     ];

@@ -72,6 +72,8 @@ async fn world() -> World {
         json!({"name": MARK, "namespace": "amber"}),
     )
     .await;
+    let snapshots = Request::new("POST", &format!("/api/v1/sandboxes/{sandbox}/snapshots"));
+    server.ask(snapshots.token(&admin)).await.ok();
     World {
         server,
         admin,
@@ -87,6 +89,7 @@ impl World {
         match route.noun {
             Noun::Jobs | Noun::Explain => self.job.clone(),
             Noun::Sweeps => self.sweep.clone(),
+            Noun::Sandboxes if route.op == Op::SnapshotDelete => "snap-0".to_owned(),
             Noun::Sandboxes => self.sandbox.clone(),
             Noun::Tokens => {
                 let (id, _) = self.server.scoped(Role::Viewer, Good::Own.scope()).await;
@@ -108,7 +111,8 @@ fn request(route: &Route, subject: &str) -> Request {
         .path
         .replace("{id}", subject)
         .replace("{name}", subject)
-        .replace("{exec}", "nothing");
+        .replace("{exec}", "nothing")
+        .replace("{channel}", "1");
     if route.query.iter().any(|p| p.name == "path") {
         path.push_str("?path=x");
     }
@@ -116,6 +120,7 @@ fn request(route: &Route, subject: &str) -> Request {
     let body = match route.op {
         Op::NodeDrain => json!({"deadline": "none"}),
         Op::SandboxTimeout => json!({"timeout": "1h"}),
+        Op::ChannelOpen => json!({"connect": 80}),
         Op::ExecStart => json!({"argv": ["true"]}),
         Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
         Op::ExecResize => json!({"rows": 24, "columns": 80}),
@@ -217,7 +222,10 @@ async fn what_is_in_another_namespace_looks_as_what_is_not_there() {
         let id = w.subject(route).await;
         // By id, by the begin of one, by name, and as a task.
         let mut pairs = vec![(id.clone(), nobody(&id))];
-        if route.noun != Noun::Namespaces && route.noun != Noun::Tokens {
+        if route.noun != Noun::Namespaces
+            && route.noun != Noun::Tokens
+            && route.op != Op::SnapshotDelete
+        {
             pairs.push((id[..12].to_owned(), nobody(&id)[..12].to_owned()));
             pairs.push((MARK.to_owned(), "zzzzz".to_owned()));
         }

@@ -180,14 +180,14 @@ async fn one_of_another_version_is_refused_with_what_both_speak() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let c = cluster().await;
     let me = c.member(7).await;
-    for (min, max) in [(9u16, 9u16), (7, 8)] {
+    for (min, max) in [(99u16, 99u16), (97, 98)] {
         let mut dialled = c.dial(&me).await.unwrap();
         let greeting = [&b"PRSM"[..], &min.to_le_bytes(), &max.to_le_bytes()].concat();
         dialled.stream.write_all(&greeting).await.unwrap();
         // What is spoken here comes in any case, and then the end.
         let mut said = Vec::new();
         let _ended = dialled.stream.read_to_end(&mut said).await;
-        assert_eq!(said[..8], *b"PRSM\x01\0\x05\0");
+        assert_eq!(said[..8], *b"PRSM\x01\0\x07\0");
     }
     assert_eq!(c.listener.counts().refused.get("version"), Some(&2));
     assert!(c.control.node(node(7)).is_none());

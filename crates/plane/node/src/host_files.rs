@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use prism_runtime::{Entry, HostFiles, ImageInfo, Runtime, RuntimeError, Saved};
+use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, Runtime, RuntimeError, Saved};
 use prism_sandbox::image::ImageStore;
 use prism_sandbox::{Done, FileOp, Helpers, image_error};
-use prism_types::RunId;
+use prism_types::{Endpoint, RunId};
 
 /// Files of sandboxes, snapshots and images of the process engine.
 #[derive(Debug)]
@@ -69,6 +69,10 @@ fn unexpected<T>(done: &Done) -> Result<T, RuntimeError> {
 }
 
 impl HostFiles for EngineFiles {
+    fn open(&self, id: &RunId, to: Endpoint, disk: (PathBuf, u64)) -> Result<Opened, RuntimeError> {
+        prism_sandbox::open_channel(&self.root(id)?, to, disk)
+    }
+
     fn fresh(&self, to: &Path) -> bool {
         let made = prism_sandbox::fresh(to);
         made.inspect_err(|e| tracing::debug!(error = %e, "no scratch directory is made ahead"))

@@ -148,6 +148,9 @@ async fn carry_out(node: &dyn NodeService, request: Request) -> Vec<u8> {
         Request::Snapshot(sandbox) => encode(&node.snapshot(sandbox).await),
         Request::Snapshots(sandbox) => encode(&node.snapshots(sandbox).await),
         Request::ImageLoad(path, name) => encode(&node.image_load(path, name).await),
+        Request::Channel(sandbox, call) => encode(&node.channel(sandbox, call).await),
+        Request::SnapshotCall(call) => encode(&node.snapshot_call(call).await),
+        Request::IsStopped(sandbox) => encode(&node.is_stopped(sandbox).await),
         Request::Images => encode(&node.images().await),
     }
 }

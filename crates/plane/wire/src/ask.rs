@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_link::{
-    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, LogOf, NodeError, NodeService,
-    SnapshotInfo, Stream,
+    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, LogOf,
+    NodeError, NodeService, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
 };
 use prism_types::{Reason, Rejection, SandboxId};
 use serde::de::DeserializeOwned;
@@ -67,6 +67,14 @@ impl RemoteNode {
     }
 
     async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, NodeError> {
+        if self.version < crate::versions::CHANNELS
+            && matches!(
+                request,
+                Request::Channel(..) | Request::SnapshotCall(_) | Request::IsStopped(_)
+            )
+        {
+            return Err(too_old());
+        }
         let body = postcard::to_stdvec(&request).map_err(|e| {
             Rejection::new(Reason::Internal, format!("the call cannot be written: {e}"))
         })?;
@@ -247,6 +255,22 @@ impl NodeService for RemoteNode {
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
         Box::pin(self.ask(Request::ImageLoad(path, name)))
+    }
+
+    fn channel(
+        &self,
+        sandbox: SandboxId,
+        call: ChannelCall,
+    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
+        Box::pin(self.ask(Request::Channel(sandbox, call)))
+    }
+
+    fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
+        Box::pin(self.ask(Request::SnapshotCall(call)))
+    }
+
+    fn is_stopped(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+        Box::pin(self.ask(Request::IsStopped(sandbox)))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes as Blob;
-use prism_link::{ExecRequest, LogOf, Stream};
+use prism_link::{ChannelCall, ExecRequest, LogOf, SnapshotCall, Stream};
 use prism_types::SandboxId;
 use serde::{Deserialize, Serialize};
 
@@ -38,4 +38,7 @@ pub(crate) enum Request {
     Snapshots(Option<SandboxId>),
     ImageLoad(String, Option<String>),
     Images,
+    Channel(SandboxId, ChannelCall),
+    SnapshotCall(SnapshotCall),
+    IsStopped(SandboxId),
 }

@@ -12,13 +12,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version that this program speaks: its own, and those of the releases before.
-pub(crate) const OURS: (u16, u16) = (1, 6);
+pub(crate) const OURS: (u16, u16) = (1, 7);
 
 /// The first version that has leases.
 pub(crate) const LEASES: u16 = 2;
 
 /// The first version in which what both ends see the same is not said.
 pub(crate) const RESUMES: u16 = 3;
+/// The first version with channels, named snapshots, and sandboxes that keep their files.
+pub(crate) const CHANNELS: u16 = 7;
 
 /// The form of specs in a version.
 fn form_in(version: u16) -> u8 {
@@ -54,6 +56,7 @@ fn since_of_report(said: &ToControl) -> u16 {
 fn since_of_order(said: &ToWorker) -> u16 {
     match said {
         ToWorker::Renewed { .. } => LEASES,
+        ToWorker::SandboxHalt(_) | ToWorker::SandboxesKept(_) => CHANNELS,
         ToWorker::Compare(_) | ToWorker::Unwanted { .. } => RESUMES,
         _ => OURS.0,
     }
@@ -76,6 +79,12 @@ impl Message for ToControl {
 impl Message for ToWorker {
     fn write(&self, version: u16) -> Option<Vec<u8>> {
         match self {
+            Self::SandboxHalt(ids) if version < CHANNELS => {
+                Self::SandboxStop(ids.clone()).write(version)
+            }
+            Self::SandboxesKept(_) if version < CHANNELS => {
+                Self::SandboxStop(Vec::new()).write(version)
+            }
             said if since_of_order(said) > version => None,
             Self::Job(bundle) => write_job(bundle, form_in(version)),
             said => postcard::to_stdvec(said).ok(),

@@ -254,6 +254,14 @@ pub(crate) fn task(
     })
 }
 
+/// What a sandbox may write.
+pub(crate) fn disk_of(spec: &SandboxSpec) -> Bytes {
+    match spec.resources.disk {
+        Bytes(0) => UNASKED_DISK,
+        bytes => bytes,
+    }
+}
+
 /// What to launch for a sandbox.
 pub(crate) fn sandbox(
     config: &Config,
@@ -269,10 +277,7 @@ pub(crate) fn sandbox(
         layers: Vec::new(),
         scratch: Scratch::Disk {
             dir: scratch(&config.data_dir, &run),
-            bytes: match spec.resources.disk {
-                Bytes(0) => UNASKED_DISK,
-                bytes => bytes,
-            },
+            bytes: disk_of(spec),
         },
         program: None,
         files: Vec::new(),
@@ -293,6 +298,7 @@ pub(crate) fn exec_env(
     files: &dyn HostFiles,
     spec: &SandboxSpec,
     own: Vec<(String, String)>,
+    has_user: bool,
 ) -> Result<Vec<(String, String)>, RuntimeError> {
     let base = [
         (
@@ -300,13 +306,16 @@ pub(crate) fn exec_env(
             "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         ),
         ("HOME", "/root"),
+        ("USER", "root"),
         ("LANG", "C.UTF-8"),
         ("PYTHONUNBUFFERED", "1"),
     ];
+    let disk = spec.resources.disk.0;
     let base = base
         .iter()
         .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
         .chain(of_its_share(spec.resources.cpu))
+        .chain((disk > 0).then(|| (prism_types::DISK_VARIABLE.to_owned(), disk.to_string())))
         .collect();
     let (_, image_env) = image(files, &spec.image)?;
     let spec_env = spec
@@ -314,5 +323,11 @@ pub(crate) fn exec_env(
         .iter()
         .map(|(k, v)| (k.clone(), v.clone()))
         .collect();
-    Ok(merged(merged(merged(base, image_env), spec_env), own))
+    let mut usual = merged(base, image_env);
+    // Another user's are looked up inside.
+    usual.retain(|(name, _)| !(has_user && matches!(name.as_str(), "HOME" | "USER")));
+    if let Some((_, path)) = usual.iter_mut().find(|(name, _)| name == "PATH") {
+        *path = format!("{}:{path}", prism_runtime::TOOLS);
+    }
+    Ok(merged(merged(usual, spec_env), own))
 }

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod channels;
 mod config;
 mod facts;
 mod inputs;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use prism_link::{ExecInfo, ExecRequest};
 use prism_spec::SandboxSpec;
@@ -13,6 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::journal::Journal;
+
+mod ending;
+mod old_output;
+
+pub(crate) use ending::Phase;
 
 /// What a run id of a sandbox or an exec stands for.
 pub(crate) enum Run {
@@ -70,7 +76,21 @@ enum Record {
 struct Sandbox {
     spec: SandboxSpec,
     running: Option<TimeMs>,
+    phase: Phase,
+    output: old_output::OldOutput,
     execs: BTreeMap<String, watch::Sender<ExecRecord>>,
+}
+
+impl Sandbox {
+    fn new(spec: SandboxSpec) -> Self {
+        Self {
+            spec,
+            running: None,
+            phase: Phase::Live,
+            output: old_output::OldOutput::default(),
+            execs: BTreeMap::new(),
+        }
+    }
 }
 
 /// The table.
@@ -82,10 +102,17 @@ pub(crate) struct Table {
 #[derive(Debug)]
 struct Held {
     sandboxes: BTreeMap<SandboxId, Sandbox>,
+    /// Removed ones whose commands may still be read to their end, and since when.
+    removed: BTreeMap<SandboxId, (Instant, Sandbox)>,
     journal: Journal,
 }
 
 impl Held {
+    fn exec(&self, id: SandboxId, exec: &str) -> Option<&watch::Sender<ExecRecord>> {
+        let removed = || self.removed.get(&id).map(|(_, sandbox)| sandbox);
+        self.sandboxes.get(&id).or_else(removed)?.execs.get(exec)
+    }
+
     /// Writes a record down; before it the whole table anew, when the file is mostly of the past.
     fn note(&mut self, record: &Record) -> io::Result<()> {
         if self.journal.is_stale() {
@@ -109,11 +136,7 @@ impl Table {
         for record in records {
             match record {
                 Record::Sandbox(id, spec) => {
-                    let sandbox = Sandbox {
-                        spec,
-                        running: None,
-                        execs: BTreeMap::new(),
-                    };
+                    let sandbox = Sandbox::new(spec);
                     sandboxes.insert(id, sandbox);
                 }
                 Record::Gone(id) => {
@@ -122,12 +145,17 @@ impl Table {
                 Record::Exec(id, exec) => {
                     if let Some(sandbox) = sandboxes.get_mut(&id) {
                         let name = exec.request.id.clone();
+                        sandbox.output.add(&exec);
                         sandbox.execs.insert(name, watch::channel(exec).0);
                     }
                 }
             }
         }
-        let held = Mutex::new(Held { sandboxes, journal });
+        let held = Mutex::new(Held {
+            sandboxes,
+            removed: BTreeMap::new(),
+            journal,
+        });
         Ok(Self { held })
     }
 
@@ -136,18 +164,15 @@ impl Table {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a new sandbox in. Blocking.
+    /// Takes in a new sandbox, or a stopped one that starts again. Blocking.
     pub(crate) fn add(&self, id: SandboxId, spec: SandboxSpec) -> io::Result<()> {
         let mut held = self.lock();
-        if held.sandboxes.contains_key(&id) {
+        if let Some(known) = held.sandboxes.get_mut(&id) {
+            known.phase = Phase::Live;
             return Ok(());
         }
         held.note(&Record::Sandbox(id, spec.clone()))?;
-        let sandbox = Sandbox {
-            spec,
-            running: None,
-            execs: BTreeMap::new(),
-        };
+        let sandbox = Sandbox::new(spec);
         held.sandboxes.insert(id, sandbox);
         Ok(())
     }
@@ -159,15 +184,6 @@ impl Table {
         }
     }
 
-    /// Forgets a sandbox and its execs. Blocking.
-    pub(crate) fn remove(&self, id: SandboxId) -> io::Result<()> {
-        let mut held = self.lock();
-        match held.sandboxes.remove(&id) {
-            Some(_) => held.note(&Record::Gone(id)),
-            None => Ok(()),
-        }
-    }
-
     /// The spec of a sandbox, and since when it runs.
     pub(crate) fn get(&self, id: SandboxId) -> Option<(SandboxSpec, Option<TimeMs>)> {
         self.lock()
@@ -176,14 +192,14 @@ impl Table {
             .map(|s| (s.spec.clone(), s.running))
     }
 
-    /// Whether a sandbox is known.
+    /// Whether a sandbox runs or is about to.
     pub(crate) fn holds(&self, id: SandboxId) -> bool {
-        self.lock().sandboxes.contains_key(&id)
+        self.phase(id).is_some_and(Phase::runs)
     }
 
-    /// Ids of all.
+    /// Ids of all that do.
     pub(crate) fn ids(&self) -> Vec<SandboxId> {
-        self.lock().sandboxes.keys().copied().collect()
+        self.those(Phase::runs)
     }
 
     /// How many there are.
@@ -221,12 +237,7 @@ impl Table {
 
     /// Watches an exec.
     pub(crate) fn exec(&self, id: SandboxId, exec: &str) -> Option<watch::Receiver<ExecRecord>> {
-        self.lock()
-            .sandboxes
-            .get(&id)?
-            .execs
-            .get(exec)
-            .map(watch::Sender::subscribe)
+        self.lock().exec(id, exec).map(watch::Sender::subscribe)
     }
 
     /// Every exec of a sandbox, oldest first.
@@ -259,8 +270,7 @@ impl Table {
     /// know; the runtime, which must not forget it then, tells of it again.
     pub(crate) fn exec_over(&self, id: SandboxId, exec: &str, report: RunReport) -> io::Result<()> {
         let mut held = self.lock();
-        let sandbox = held.sandboxes.get(&id);
-        let Some(sender) = sandbox.and_then(|s| s.execs.get(exec)) else {
+        let Some(sender) = held.exec(id, exec) else {
             return Ok(());
         };
         let record = ExecRecord {
@@ -268,8 +278,10 @@ impl Table {
             ..sender.borrow().clone()
         };
         let noted = held.note(&Record::Exec(id, record.clone()));
-        let sandbox = held.sandboxes.get(&id);
-        if let Some(sender) = sandbox.and_then(|s| s.execs.get(exec)) {
+        if let Some(sandbox) = held.sandboxes.get_mut(&id) {
+            sandbox.output.add(&record);
+        }
+        if let Some(sender) = held.exec(id, exec) {
             sender.send_replace(record);
         }
         noted

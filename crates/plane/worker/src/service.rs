@@ -1,25 +1,28 @@
 //! What the gateway asks of this node: execs, output, files, snapshots, images. Shares the tables with the session loop.
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
-use prism_faults::point;
+
 use prism_link::{
-    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeService,
-    SnapshotInfo, Stream, not_found,
+    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind,
+    LogOf, NodeError, NodeService, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
-use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError, sealed};
-use prism_types::{Id, Millis, Reason, Rejection, RunId, SandboxId};
+use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError};
+use prism_types::{Millis, Reason, Rejection, RunId, SandboxId};
 
 use crate::launch;
-use crate::sandboxes::ExecRecord;
+use crate::sandboxes::{ExecRecord, Phase};
 use crate::session::{Shared, now};
 
+mod changes;
 mod followers;
 mod output;
+mod snapshots;
+
+pub(crate) use snapshots::{snapshot_file, sweep_snapshots};
 
 /// How long an exec may take to be started before the answer says that it is not known.
 const START_WAIT: Duration = Duration::from_secs(30);
@@ -33,18 +36,13 @@ pub(crate) struct Service {
     shared: Arc<Shared>,
     /// Readers that look for output often.
     readers: output::Readers,
+    /// Wakes readers of commands.
+    changes: changes::Changes,
     /// Readers for whom output is kept.
     followers: Arc<followers::Followers>,
 }
 
-/// The archive of a snapshot, if it is here.
-pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
-    let id: Id = id.parse().ok()?;
-    let path = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
-    path.exists().then_some(path)
-}
-
-fn rejection(e: RuntimeError) -> NodeError {
+pub(crate) fn rejection(e: RuntimeError) -> NodeError {
     let (reason, retryable) = match e {
         RuntimeError::NotFound(_) => (Reason::NotFound, false),
         RuntimeError::Invalid(_) => (Reason::Invalid, false),
@@ -85,6 +83,7 @@ impl Service {
             shared,
             readers: output::Readers::default(),
             followers: Arc::default(),
+            changes: changes::Changes::default(),
         }
     }
 
@@ -167,9 +166,13 @@ fn gone(sandbox: SandboxId) -> NodeError {
     Rejection::new(Reason::WrongState, format!("sandbox {sandbox} is gone"))
 }
 
-fn running(shared: &Shared, sandbox: SandboxId) -> Result<(), NodeError> {
+pub(crate) fn running(
+    shared: &Shared,
+    sandbox: SandboxId,
+) -> Result<prism_spec::SandboxSpec, NodeError> {
     match shared.table.get(sandbox) {
-        Some((_, Some(_))) => Ok(()),
+        Some((spec, Some(_))) => Ok(spec),
+        Some(_) if !shared.table.holds(sandbox) => Err(gone(sandbox)),
         Some((_, None)) => Err(Rejection::retryable(
             Reason::WrongState,
             format!("sandbox {sandbox} is still being started"),
@@ -232,7 +235,8 @@ fn launch_exec(
     request: ExecRequest,
 ) -> Result<(), NodeError> {
     let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
-    let env = launch::exec_env(&*shared.files, &spec, request.env).map_err(rejection)?;
+    let has_user = prism_types::split_user(&request.argv).0.is_some();
+    let env = launch::exec_env(&*shared.files, &spec, request.env, has_user).map_err(rejection)?;
     let exec = Exec {
         id: run,
         inside: RunId::sandbox(sandbox),
@@ -248,97 +252,6 @@ fn launch_exec(
         log_bytes: shared.config.log_bytes,
     };
     shared.runtime.exec(exec).map_err(rejection)
-}
-
-fn make_snapshot(shared: &Shared, sandbox: SandboxId) -> Result<SnapshotInfo, NodeError> {
-    running(shared, sandbox)?;
-    let mut entropy = [0u8; 16];
-    let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
-    filled.map_err(|e| disk_error("draw an id", &e.into()))?;
-    let id = Id::new(now().0, u128::from_le_bytes(entropy));
-    let data_dir = &shared.config.data_dir;
-    let scratch = launch::scratch(data_dir, &RunId::sandbox(sandbox));
-    let archive = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
-    let saved = shared
-        .files
-        .snapshot(&scratch, &archive)
-        .map_err(rejection)?;
-    let info = SnapshotInfo {
-        id: id.to_string(),
-        sandbox,
-        bytes: saved.bytes,
-        files: saved.entries,
-        created: now(),
-    };
-    keep_record(&archive, &info).map_err(|e| disk_error("keep the record of the snapshot", &e))?;
-    Ok(info)
-}
-
-/// Where the record of a snapshot is.
-fn record_of(archive: &Path) -> PathBuf {
-    archive.with_extension("").with_extension("json")
-}
-
-/// Writes the record of a snapshot, durably: without it the archive does not count and is removed at the next start.
-fn keep_record(archive: &Path, info: &SnapshotInfo) -> std::io::Result<()> {
-    let record = record_of(archive);
-    let beside = record.with_extension("new");
-    point!("worker.record.before_write")?;
-    let mut file = std::fs::File::create(&beside)?;
-    file.write_all(&sealed::seal(serde_json::to_vec(info)?))?;
-    file.sync_all()?;
-    point!("worker.record.before_rename")?;
-    std::fs::rename(&beside, &record)?;
-    let dir = record.parent().unwrap_or(Path::new("."));
-    std::fs::File::open(dir)?.sync_all()?;
-    point!("worker.record.after_rename")
-}
-
-/// Reads the record of a snapshot.
-fn read_record(path: &Path) -> std::io::Result<SnapshotInfo> {
-    let bytes = std::fs::read(path)?;
-    serde_json::from_slice(sealed::unseal(path, &bytes)?)
-        .map_err(|e| sealed::damaged(path, e.column(), &e.to_string()))
-}
-
-/// Removes what an interrupted snapshot left: archives without a record, and files that did not come to their place.
-pub(crate) fn sweep_snapshots(data_dir: &Path) -> std::io::Result<u32> {
-    let dir = data_dir.join("snapshots");
-    let mut keep = std::collections::BTreeSet::new();
-    for file in std::fs::read_dir(&dir)? {
-        let path = file?.path();
-        let complete = path.extension().is_some_and(|e| e == "json");
-        let archive = path.with_extension("tar.zst");
-        if complete && archive.exists() {
-            let both = [path.file_name(), archive.file_name()];
-            keep.extend(
-                both.iter()
-                    .filter_map(|n| Some(n.as_ref()?.to_str()?.to_owned())),
-            );
-        }
-    }
-    crate::retention::keep_only(&dir, &keep, |dir| std::fs::remove_dir_all(dir))
-}
-
-fn list_snapshots(
-    shared: &Shared,
-    sandbox: Option<SandboxId>,
-) -> Result<Vec<SnapshotInfo>, NodeError> {
-    let dir = shared.config.data_dir.join("snapshots");
-    let read = || -> std::io::Result<Vec<SnapshotInfo>> {
-        let mut found = Vec::new();
-        for file in std::fs::read_dir(&dir)? {
-            let path = file?.path();
-            if path.extension().is_some_and(|e| e == "json") {
-                found.push(read_record(&path)?);
-            }
-        }
-        Ok(found)
-    };
-    let mut found = read().map_err(|e| disk_error("list its snapshots", &e))?;
-    found.retain(|s: &SnapshotInfo| sandbox.is_none_or(|id| s.sandbox == id));
-    found.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(found)
 }
 
 type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
@@ -483,11 +396,43 @@ impl NodeService for Service {
     }
 
     fn snapshot(&self, sandbox: SandboxId) -> Answer<'_, SnapshotInfo> {
-        self.blocking(move |s| make_snapshot(s, sandbox))
+        self.blocking(move |s| Ok(snapshots::take(s, sandbox, None)?.info))
     }
 
     fn snapshots(&self, sandbox: Option<SandboxId>) -> Answer<'_, Vec<SnapshotInfo>> {
-        self.blocking(move |s| list_snapshots(s, sandbox))
+        self.blocking(move |s| {
+            let all = snapshots::list(s)?
+                .into_iter()
+                .map(|snapshot| snapshot.info);
+            Ok(all
+                .filter(|info| sandbox.is_none_or(|id| info.sandbox == id))
+                .collect())
+        })
+    }
+
+    fn snapshot_call(&self, call: SnapshotCall) -> Answer<'_, Vec<Snapshot>> {
+        self.blocking(move |s| match call {
+            SnapshotCall::Take(sandbox, name) => Ok(vec![snapshots::take(s, sandbox, name)?]),
+            SnapshotCall::List => snapshots::list(s),
+            SnapshotCall::Remove(id) => Ok(vec![snapshots::remove(s, &id)?]),
+        })
+    }
+
+    fn channel(&self, sandbox: SandboxId, call: ChannelCall) -> Answer<'_, ChannelAnswer> {
+        Box::pin(crate::channels::call(self.shared.clone(), sandbox, call))
+    }
+
+    fn is_stopped(&self, sandbox: SandboxId) -> Answer<'_, bool> {
+        self.blocking(move |s| {
+            let scratch = launch::scratch(&s.config.data_dir, &RunId::sandbox(sandbox));
+            match s.table.phase(sandbox) {
+                Some(Phase::Live) => Ok(false),
+                Some(Phase::Stopped) if scratch.exists() => Ok(true),
+                _ => Err(not_found(format!(
+                    "the files of sandbox {sandbox} are not on its node any more"
+                ))),
+            }
+        })
     }
 
     fn image_load(&self, path: String, name: Option<String>) -> Answer<'_, String> {

@@ -27,6 +27,7 @@ mod events;
 mod greeting;
 mod orders;
 mod reports;
+mod sandboxes;
 
 use reports::Reports;
 
@@ -82,6 +83,7 @@ pub(crate) struct Shared {
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: Table,
     pub(crate) spares: Spares,
+    pub(crate) channels: crate::channels::Channels,
     /// Told when an image was loaded.
     pub(crate) images_changed: tokio::sync::Notify,
     /// Tasks that wait or run here: their output is not at its end.
@@ -102,6 +104,8 @@ pub struct Worker {
     lease: Lease,
     /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
     unwanted: BTreeSet<TaskRef>,
+    /// Sandboxes that were not to run as the session began, until it is said whose files stay.
+    unclaimed: BTreeSet<prism_types::SandboxId>,
     meter: Meter,
     pressure: bool,
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
@@ -181,6 +185,7 @@ impl Worker {
             files,
             table,
             spares,
+            channels: crate::channels::Channels::default(),
             images_changed: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
         });
@@ -197,6 +202,7 @@ impl Worker {
             reports,
             lease: Lease::default(),
             unwanted: BTreeSet::new(),
+            unclaimed: BTreeSet::new(),
             meter,
             pressure: false,
         };
@@ -211,7 +217,7 @@ impl Worker {
         Arc::new(service::Service::new(self.shared.clone()))
     }
 
-    /// Removes scratch directories, sandbox records and half-written inputs that belong to nothing that lives.
+    /// Removes scratch directories and half-written inputs that belong to nothing that lives or is kept.
     fn remove_leftovers(&self, observed: &[Observed]) -> io::Result<()> {
         let live: BTreeSet<String> = observed
             .iter()
@@ -220,7 +226,15 @@ impl Worker {
             .collect();
         let data = &self.shared.config.data_dir;
         let discard = |dir: &Path| self.shared.files.discard(dir).map_err(io::Error::other);
-        let mut removed = retention::keep_only(&data.join("scratch"), &live, discard)?;
+        let mut wanted = live.clone();
+        wanted.extend(
+            self.shared
+                .table
+                .ids()
+                .into_iter()
+                .map(|id| RunId::sandbox(id).as_str().to_owned()),
+        );
+        let mut removed = retention::keep_only(&data.join("scratch"), &wanted, discard)?;
         let jobs = live
             .iter()
             .filter_map(|id| RunId::new(id.clone()).ok()?.as_task());
@@ -232,8 +246,7 @@ impl Worker {
         removed += service::sweep_snapshots(data)?;
         for id in self.shared.table.ids() {
             if !live.contains(RunId::sandbox(id).as_str()) {
-                self.shared.table.remove(id)?;
-                removed += 1;
+                self.shared.table.over(id);
             }
         }
         if removed > 0 {
@@ -318,6 +331,8 @@ impl Worker {
         self.ask_for_time();
         self.reports.repeat();
         self.reports.trim_logs();
+        self.shared.channels.sweep();
+        self.shared.table.sweep();
     }
 
     /// Asks for more time for what may run once only, if any of that is here.
@@ -333,7 +348,7 @@ impl Worker {
         let mut readings = self.meter.last();
         readings.running = running;
         readings.waiting = waiting;
-        readings.sandboxes = self.shared.table.len();
+        readings.sandboxes = u32::try_from(self.shared.table.ids().len()).unwrap_or(u32::MAX);
         let credits = if readings.pressure {
             0
         } else {

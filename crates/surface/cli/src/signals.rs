@@ -9,3 +9,15 @@ pub fn is_hangup_ignored() -> bool {
         .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
         .is_some_and(|mask| mask & 1 == 1)
 }
+
+/// Waits until this process is asked to end: by Ctrl-C, `kill`, or a window that is closed.
+pub async fn ending() {
+    use tokio::signal::unix::{SignalKind, signal};
+    let comes = async |kind| signal(kind).ok()?.recv().await;
+    tokio::select! {
+        Some(()) = comes(SignalKind::interrupt()) => {}
+        Some(()) = comes(SignalKind::terminate()) => {}
+        Some(()) = comes(SignalKind::hangup()), if !is_hangup_ignored() => {}
+        else => std::future::pending().await,
+    }
+}

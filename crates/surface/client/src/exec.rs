@@ -38,6 +38,8 @@ pub struct ExecStream {
     client: Client,
     sandbox: String,
     body: ExecBody,
+    /// Whether another has started it.
+    attached: bool,
     lines: Lines<ExecEvent>,
     /// First offset not seen yet, of standard output and standard error.
     seen: [u64; 2],
@@ -61,9 +63,13 @@ impl Sandboxes<'_> {
     /// # Errors
     /// As the server says, or when it cannot be reached.
     pub async fn exec_stream(&self, id: &str, body: &ExecBody) -> Result<ExecStream> {
-        let body = with_id(body.clone());
-        let lines = open(self.0, id, &body).await?;
+        self.follow(id, with_id(body.clone()), false).await
+    }
+
+    async fn follow(&self, id: &str, body: ExecBody, attached: bool) -> Result<ExecStream> {
+        let lines = open(self.0, id, &body, attached).await?;
         Ok(ExecStream {
+            attached,
             client: self.0.clone(),
             sandbox: id.to_owned(),
             body,
@@ -72,6 +78,22 @@ impl Sandboxes<'_> {
             resumes: 0,
             over: false,
         })
+    }
+
+    /// The output and the exit of a program that was started before.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn exec_attach(&self, id: &str, exec: &str) -> Result<ExecStream> {
+        self.follow(
+            id,
+            ExecBody {
+                id: Some(exec.to_owned()),
+                ..ExecBody::new(Vec::new())
+            },
+            true,
+        )
+        .await
     }
 
     /// What was run in it, oldest first.
@@ -237,7 +259,7 @@ impl ExecStream {
         if self.resumes > RESUMES_MAX {
             return Err(self.client.lost(self.body.id.clone(), why));
         }
-        let again = open(&self.client, &self.sandbox, &self.body).await;
+        let again = open(&self.client, &self.sandbox, &self.body, self.attached).await;
         self.lines = again.map_err(|e| match e {
             // Of this attempt nothing was sent. The first was, and its program may run on.
             ClientError::Unreachable { why, .. } => self.client.lost(self.body.id.clone(), why),
@@ -247,9 +269,17 @@ impl ExecStream {
     }
 }
 
-async fn open(client: &Client, id: &str, body: &ExecBody) -> Result<Lines<ExecEvent>> {
-    let target = sandbox(id).push("exec").flag("stream", true);
-    let response = client.send(Call::post(target).json(body)?).await?;
+async fn open(
+    client: &Client,
+    id: &str,
+    body: &ExecBody,
+    attached: bool,
+) -> Result<Lines<ExecEvent>> {
+    let call = match body.id.as_ref().filter(|_| attached) {
+        Some(exec) => Call::get(sandbox(id).push("execs").push(exec).push("events")),
+        None => Call::post(sandbox(id).push("exec").flag("stream", true)).json(body)?,
+    };
+    let response = client.send(call).await?;
     Ok(Lines::new(ByteStream::new(client.clone(), response)))
 }
 

@@ -7,6 +7,7 @@
 
 mod access;
 mod backups;
+mod channel;
 mod error;
 mod exec;
 mod jobs;
@@ -20,6 +21,7 @@ mod transport;
 mod url;
 
 pub use access::{Events, EventsQuery};
+pub use channel::Channel;
 pub use error::ClientError;
 pub use exec::{ExecOutput, ExecStream};
 pub use jobs::{Jobs, LogsQuery};

@@ -129,10 +129,7 @@ fn mark_running(d: &mut Draft<'_>, p: &Placement) {
     }
 }
 
-fn place_sandbox(d: &mut Draft<'_>, id: SandboxId, node_id: NodeId) -> bool {
-    let Some(node) = open_node(d, node_id) else {
-        return false;
-    };
+fn place_sandbox(d: &mut Draft<'_>, id: SandboxId, node: NodeId) -> bool {
     let sandbox = d.state.sandboxes.get(&id);
     let Some(sandbox) = sandbox.filter(|s| s.state == SandboxState::Pending) else {
         return false;
@@ -141,12 +138,29 @@ fn place_sandbox(d: &mut Draft<'_>, id: SandboxId, node_id: NodeId) -> bool {
         .changes
         .iter()
         .any(|c| matches!(c, Change::Sandbox(s) if s.id == id));
-    let reserved = d.reserved(node).plus(&sandbox.spec.resources, 1);
-    let cannot = lacks(&node.record, &sandbox.spec.image, IsolationSpec::Sandbox).is_some();
-    let spec = &sandbox.spec;
-    let allowed = d.quota_holds(&spec.namespace, &spec.resources);
-    if twice || cannot || !allowed || !reserved.fits(&node.record.capacity) {
-        return false;
+    !twice && put_sandbox(d, sandbox, node).is_ok()
+}
+
+/// Starts a sandbox on a node, or says what is wrong with the node.
+pub(super) fn put_sandbox(
+    d: &mut Draft<'_>,
+    sandbox: &SandboxRecord,
+    node_id: NodeId,
+) -> Result<(), String> {
+    let (id, spec) = (sandbox.id, &sandbox.spec);
+    let node = open_node(d, node_id).ok_or("is away, cordoned or drained")?;
+    if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox) {
+        return Err(why);
+    }
+    let reserved = d.reserved(node).plus(&spec.reserves(), 1);
+    if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {
+        return Err("has no room for it".to_owned());
+    }
+    if !d.quota_holds(&spec.namespace, &spec.resources) {
+        return Err(format!(
+            "may not take it, as the quota of namespace {} is used up",
+            spec.namespace
+        ));
     }
     d.use_resources(&spec.namespace, &spec.resources);
     d.set_reserved(node, reserved);
@@ -163,5 +177,5 @@ fn place_sandbox(d: &mut Draft<'_>, id: SandboxId, node_id: NodeId) -> bool {
         None::<Reason>,
         message,
     );
-    true
+    Ok(())
 }

@@ -114,7 +114,7 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
     for id in &node.sandboxes {
         let living = d.state.sandboxes.get(id);
         if let Some(living) = living.filter(|s| s.state != prism_types::SandboxState::Stopping) {
-            sandbox::stop(d, living, Reason::Cancelled, &why);
+            sandbox::stop(d, living, Some(Reason::Cancelled), &why);
         }
     }
 }

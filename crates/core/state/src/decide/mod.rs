@@ -77,6 +77,10 @@ fn decide_for(
     Ok(draft.finish(reply))
 }
 
+#[expect(
+    clippy::too_many_lines,
+    reason = "a table, with a line for each and no catch-all"
+)]
 fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
     use task::GiveBack::{Recalled, Returned};
     match command {
@@ -103,7 +107,10 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
         Command::Tick => Ok(tick::tick(d)),
-        Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec),
+        Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
+        Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),
+        Command::StopSandbox { id } => sandbox::park(d, *id),
+        Command::StartSandbox { id } => sandbox::start(d, *id),
         Command::SandboxReport { node, id, status } => Ok(sandbox::report(d, *node, *id, status)),
         Command::DeleteSandbox { id } => sandbox::delete(d, *id),
         Command::SetSandboxTimeout { id, until } => sandbox::set_timeout(d, *id, *until),

@@ -86,6 +86,21 @@ pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection>
             ),
         ));
     }
+    if let Some(kept) = d
+        .state
+        .sandboxes
+        .values()
+        .find(|s| s.is_kept() && s.spec.namespace == *name)
+    {
+        // So would these files.
+        return Err(Rejection::new(
+            Reason::WrongState,
+            format!(
+                "namespace {name} keeps the files of sandbox {}; remove it first",
+                kept.id
+            ),
+        ));
+    }
     let message = format!("namespace {name} removed");
     d.event(
         "namespace.removed",

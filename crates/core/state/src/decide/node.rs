@@ -108,7 +108,7 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
         if reserved.fits(&capacity) {
             return;
         }
-        d.set_reserved(node, reserved.minus(&sandbox.spec.resources, 1));
+        d.set_reserved(node, reserved.minus(&sandbox.spec.reserves(), 1));
         let why = "its node came back with less room".to_owned();
         super::sandbox::end(
             d,

@@ -4,6 +4,7 @@
 //! PENDING -> STARTING -> RUNNING -> STOPPING -> STOPPED
 //!    |           |          |----------------> FAILED (died, lost, could not start)
 //!    +-> STOPPED (deleted or expired before it was placed)
+//! STOPPED or FAILED, with its files kept -> STARTING
 //! ```
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use prism_spec::SandboxSpec;
 use prism_types::{NodeId, Reason, Rejection, SandboxId, SandboxState, TimeMs};
 
 use super::draft::Draft;
+use crate::sandbox::DELETED;
 use crate::{Action, Change, Reply, SandboxRecord, SandboxStatus, Subject};
 
 /// Most sandboxes kept, living or remembered.
@@ -21,24 +23,60 @@ pub(super) fn create(
     d: &mut Draft<'_>,
     id: SandboxId,
     spec: &Arc<SandboxSpec>,
+    on: Option<NodeId>,
 ) -> Result<Reply, Rejection> {
     if d.state.sandboxes.contains_key(&id) {
         let message = format!("there is a sandbox {id} already");
         return Err(Rejection::new(Reason::Conflict, message));
     }
-    let named = spec.name.as_ref();
-    let namespace = super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
-    let named = named.and_then(|n| d.state.index.sandbox_by_name.get(n));
-    if let Some(other) = named.and_then(|by| by.get(&spec.namespace)) {
-        return Err(Rejection::new(
-            Reason::Conflict,
-            format!("the name is taken by the living sandbox {other}; delete it or use another"),
-        ));
-    }
+    admit(d, spec)?;
     if d.state.sandboxes.len() >= SANDBOXES_MAX {
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!("there are {SANDBOXES_MAX} sandboxes; delete some or try again later"),
+        ));
+    }
+    let record = SandboxRecord {
+        id,
+        spec: Arc::clone(spec),
+        state: SandboxState::Pending,
+        node: None,
+        created: d.now,
+        started: None,
+        finished: None,
+        expires: spec.timeout.map(|t| d.now.after(t)),
+        reason: None,
+        message: String::new(),
+    };
+    d.changes.push(Change::Sandbox(record.clone()));
+    d.event(
+        "sandbox.created",
+        Subject::Sandbox(id),
+        None,
+        "accepted".to_owned(),
+    );
+    if let Some(node) = on {
+        place_by_files(d, &record, node)?;
+    }
+    Ok(Reply::SandboxCreated { id })
+}
+
+/// Whether its namespace takes one more, of that name.
+fn admit(d: &Draft<'_>, spec: &SandboxSpec) -> Result<(), Rejection> {
+    let namespace = super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
+    let named = spec
+        .name
+        .as_ref()
+        .and_then(|n| d.state.index.sandbox_by_name.get(n));
+    if let Some(other) = named.and_then(|by| by.get(&spec.namespace)) {
+        let how = if known(d, *other)?.is_parked() {
+            "stopped"
+        } else {
+            "living"
+        };
+        return Err(Rejection::new(
+            Reason::Conflict,
+            format!("the name is taken by the {how} sandbox {other}; delete it or use another"),
         ));
     }
     let living = d.state.usage(&spec.namespace).sandboxes;
@@ -51,28 +89,89 @@ pub(super) fn create(
             ),
         ));
     }
-    d.changes.push(Change::Sandbox(SandboxRecord {
-        id,
-        spec: Arc::clone(spec),
-        state: SandboxState::Pending,
-        node: None,
-        created: d.now,
-        started: None,
-        finished: None,
-        expires: spec.timeout.map(|t| d.now.after(t)),
-        reason: None,
-        message: String::new(),
-    }));
-    d.event(
-        "sandbox.created",
-        Subject::Sandbox(id),
-        None,
-        "accepted".to_owned(),
-    );
-    Ok(Reply::SandboxCreated { id })
+    Ok(())
 }
 
-/// Ends a sandbox for good.
+fn place_by_files(
+    d: &mut Draft<'_>,
+    sandbox: &SandboxRecord,
+    node: NodeId,
+) -> Result<(), Rejection> {
+    super::assign::put_sandbox(d, sandbox, node).map_err(|why| {
+        let name = d
+            .state
+            .nodes
+            .get(&node)
+            .map_or(node.to_string(), |n| n.record.name.to_string());
+        Rejection::new(
+            Reason::WrongState,
+            format!("its files are on node {name}, which {why}; nothing was started"),
+        )
+    })
+}
+
+/// Ends its programs and keeps its files.
+pub(super) fn park(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    match sandbox.state {
+        SandboxState::Running => stop(d, sandbox, None, "stopped by request"),
+        SandboxState::Pending | SandboxState::Starting => {
+            return Err(wrong_state(sandbox, "only a running one can be stopped"));
+        }
+        _ => {}
+    }
+    Ok(Reply::Ok)
+}
+
+/// Starts one again whose files were kept. If its time is over it gets as much as at first.
+pub(super) fn start(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    let node = match (sandbox.state, sandbox.node) {
+        (SandboxState::Stopping, _) => {
+            return Err(wrong_state(sandbox, "start it when that is done"));
+        }
+        (state, _) if !state.is_final() => return Ok(Reply::Ok),
+        (_, Some(node)) if sandbox.is_kept() => node,
+        _ => return Err(wrong_state(sandbox, "its files are gone")),
+    };
+    if !sandbox.is_parked() {
+        admit(d, &sandbox.spec)?;
+    }
+    let expired =
+        sandbox.reason == Some(Reason::Expired) || sandbox.expires.is_some_and(|at| at <= d.now);
+    let again = SandboxRecord {
+        // `finished` stays until it runs: it says that there are files to keep if this start fails.
+        started: None,
+        expires: if expired {
+            sandbox.spec.timeout.map(|t| d.now.after(t))
+        } else {
+            sandbox.expires
+        },
+        reason: None,
+        message: String::new(),
+        ..sandbox.clone()
+    };
+    place_by_files(d, &again, node)?;
+    Ok(Reply::Ok)
+}
+
+fn wrong_state(sandbox: &SandboxRecord, then: &str) -> Rejection {
+    Rejection::new(
+        Reason::WrongState,
+        format!("sandbox {} is {}; {then}", sandbox.id, sandbox.state),
+    )
+}
+
+/// Has its node remove its files.
+pub(super) fn discard(d: &mut Draft<'_>, sandbox: &SandboxRecord) {
+    d.actions
+        .extend(sandbox.node.map(|node| Action::StopSandbox {
+            node,
+            id: sandbox.id,
+        }));
+}
+
+/// A sandbox is over.
 pub(super) fn end(
     d: &mut Draft<'_>,
     sandbox: &SandboxRecord,
@@ -88,45 +187,64 @@ pub(super) fn end(
     d.changes.push(Change::Sandbox(SandboxRecord {
         state,
         reason,
-        message,
+        message: if sandbox.is_deleted() {
+            DELETED.to_owned()
+        } else {
+            message
+        },
+        started: sandbox.started.or(sandbox.finished),
         finished: Some(d.now),
         ..sandbox.clone()
     }));
 }
 
 /// Begins to end a sandbox; one that is not placed is over at once.
-pub(super) fn stop(d: &mut Draft<'_>, sandbox: &SandboxRecord, reason: Reason, why: &str) {
+pub(super) fn stop(d: &mut Draft<'_>, sandbox: &SandboxRecord, reason: Option<Reason>, why: &str) {
     let Some(node) = sandbox.node else {
-        return end(
-            d,
-            sandbox,
-            SandboxState::Stopped,
-            Some(reason),
-            why.to_owned(),
-        );
+        return end(d, sandbox, SandboxState::Stopped, reason, why.to_owned());
     };
+    let (id, deleted) = (sandbox.id, why == DELETED);
     d.changes.push(Change::Sandbox(SandboxRecord {
         state: SandboxState::Stopping,
-        reason: Some(reason),
+        reason,
         message: why.to_owned(),
-        expires: None,
+        expires: sandbox
+            .expires
+            .filter(|_| !deleted && reason != Some(Reason::Expired)),
         ..sandbox.clone()
     }));
-    let id = sandbox.id;
     d.event(
         "sandbox.stopping",
         Subject::Sandbox(id),
-        Some(reason),
+        reason,
         why.to_owned(),
     );
-    d.actions.push(Action::StopSandbox { node, id });
+    d.actions.push(match deleted {
+        true => Action::StopSandbox { node, id },
+        false => Action::HaltSandbox { node, id },
+    });
 }
 
 pub(super) fn delete(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
-    let ending = sandbox.state == SandboxState::Stopping || sandbox.state.is_final();
-    if !ending {
-        stop(d, sandbox, Reason::Cancelled, "deleted by request");
+    if sandbox.is_kept() {
+        let reason = sandbox.reason.or(Some(Reason::Cancelled));
+        d.event(
+            "sandbox.deleted",
+            Subject::Sandbox(id),
+            None,
+            "its files are removed".to_owned(),
+        );
+        d.changes.push(Change::Sandbox(SandboxRecord {
+            reason,
+            message: DELETED.to_owned(),
+            expires: None,
+            finished: Some(d.now),
+            ..sandbox.clone()
+        }));
+        discard(d, sandbox);
+    } else if !sandbox.state.is_final() && !sandbox.is_deleted() {
+        stop(d, sandbox, Some(Reason::Cancelled), DELETED);
     }
     Ok(Reply::Ok)
 }
@@ -137,14 +255,8 @@ pub(super) fn set_timeout(
     until: Option<TimeMs>,
 ) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
-    if sandbox.state == SandboxState::Stopping || sandbox.state.is_final() {
-        return Err(Rejection::new(
-            Reason::WrongState,
-            format!(
-                "sandbox {id} is {}; its time cannot be extended",
-                sandbox.state
-            ),
-        ));
+    if !sandbox.holds_name() {
+        return Err(wrong_state(sandbox, "its time cannot be extended"));
     }
     if sandbox.expires != until {
         d.changes.push(Change::Sandbox(SandboxRecord {
@@ -185,6 +297,7 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
             d.changes.push(Change::Sandbox(SandboxRecord {
                 state: SandboxState::Running,
                 started: Some(*at),
+                finished: None,
                 ..sandbox.clone()
             }));
             let subject = Subject::Sandbox(sandbox.id);
@@ -209,7 +322,7 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
             }
         },
         SandboxStatus::Gone => {
-            let message = "its node does not have it any more".to_owned();
+            let message = "it does not run on its node any more".to_owned();
             let reason = Some(Reason::Lost);
             end(d, sandbox, SandboxState::Failed, reason, message);
         }

@@ -30,8 +30,13 @@ pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
     let timers = index.sandbox_timer.iter();
     for (_, id) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
         match d.state.sandboxes.get(id) {
-            Some(dead) if dead.state.is_final() => d.changes.push(Change::SandboxRemoved(*id)),
-            Some(alive) => sandbox::stop(d, alive, Reason::Expired, "its time is over"),
+            Some(dead) if dead.state.is_final() => {
+                if !dead.is_deleted() {
+                    sandbox::discard(d, dead);
+                }
+                d.changes.push(Change::SandboxRemoved(*id));
+            }
+            Some(alive) => sandbox::stop(d, alive, Some(Reason::Expired), "its time is over"),
             None => {}
         }
     }

@@ -4,6 +4,7 @@ use std::os::fd::AsFd;
 
 use prism_sys::{creds, filter, landlock};
 
+use super::user::User;
 use super::{Context, Named, Step};
 
 /// Who is locked in.
@@ -27,18 +28,30 @@ pub fn lock(ctx: &Context<'_>, who: Who) -> Step<()> {
     creds::keep_capabilities(kept).step("drop capabilities")?;
     creds::no_new_privs().step("forbid new privileges")?;
     creds::umask(0o022);
-    if ctx.landlock >= landlock::FIRST_WITH_REFER {
+    // Each command would be a domain of its own, and `lsof`, `fuser` and debuggers in one could not look at what another has started.
+    if ctx.landlock >= landlock::FIRST_WITH_REFER && who != Who::Program {
         confine(ctx.landlock, who == Who::Task)?;
     }
+    load_filter(ctx)
+}
+
+/// The same for a command of another user than root, who can become root of the sandbox again by `sudo`. So an exec has to bring root's
+/// capabilities back, which `no_new_privs` would forbid. It can bring no others: they are out of the bounding set, and every mount is `nosuid`.
+pub fn lock_as(ctx: &Context<'_>, user: &User) -> Step<()> {
+    load_filter(ctx)?;
+    creds::keep_capabilities(creds::OVER_OWN_USERS).step("drop capabilities")?;
+    creds::umask(0o022);
+    user.take()
+}
+
+fn load_filter(ctx: &Context<'_>) -> Step<()> {
     if !ctx.filter.is_empty() {
         filter::load(ctx.filter).step("load the system call filter")?;
     }
     Ok(())
 }
 
-/// Within its root a program may do all but make devices; a task's signals and abstract sockets stay in it. In a sandbox several
-/// programs that know nothing of each other's rule sets must be able to signal each other, and its own pid and network
-/// namespaces keep them in already.
+/// Within its root a program may do all but make devices; a task's signals and abstract sockets stay in it.
 fn confine(abi: u32, scoped: bool) -> Step<()> {
     let mut governed = landlock::FILES_ALL;
     for (since, right) in [(3, landlock::TRUNCATE), (5, landlock::IOCTL_DEV)] {

@@ -8,6 +8,7 @@ mod harden;
 pub mod own_directory;
 mod program;
 mod root;
+pub mod user;
 mod volumes;
 
 use std::fmt::Display;
@@ -323,6 +324,8 @@ pub struct Each {
     memory: u64,
     locked: u64,
     file: u64,
+    /// The soft limit beneath `file`.
+    writes: Option<u64>,
 }
 
 /// What the kernel lets a user lock unless told otherwise. systemd gives root an eighth of the machine.
@@ -337,6 +340,7 @@ impl Each {
             memory: limits.memory.0,
             locked: LOCKED,
             file: 0,
+            writes: None,
         }
     }
 
@@ -348,6 +352,19 @@ impl Each {
             bytes => bytes.saturating_add(BEYOND).max(self.memory),
         };
         Self { file, ..self }
+    }
+
+    /// The same for a command whose writes fail beyond so many bytes of a file.
+    pub fn writing(self, bytes: u64) -> Self {
+        Self {
+            writes: Some(bytes),
+            ..self
+        }
+    }
+
+    /// The soft and the hard limit on the size of a file.
+    pub fn file_sizes(self) -> (u64, u64) {
+        (self.writes.unwrap_or(self.file), self.file)
     }
 
     /// Those of a plain launch. Its processes count together with all others of its user, so their number is the cgroup's to
@@ -384,7 +401,13 @@ impl Each {
     /// Sets them for this process and its children, all but that of open files.
     fn set(self, grouped: bool) -> Step<()> {
         let open_files_later = Self { nofile: 0, ..self };
-        limit(&open_files_later.list(grouped))
+        limit(&open_files_later.list(grouped))?;
+        let Some(writes) = self.writes else {
+            return Ok(());
+        };
+        let mut sizes = rustix::process::getrlimit(rustix::process::Resource::Fsize);
+        sizes.current = Some(sizes.maximum.map_or(writes, |hard| hard.min(writes)));
+        rustix::process::setrlimit(rustix::process::Resource::Fsize, sizes).step("limit file sizes")
     }
 
     /// Sets that of open files, once what the supervisor had open is closed: that can be more.
@@ -432,16 +455,26 @@ pub fn enter_sandbox(
     join_sandbox(ctx, init)?;
     creds::become_root_inside(false).step("become root inside")?;
     std::env::set_current_dir("/").step("enter the root")?;
+    let (user, program) = &user::of(program)?;
     program::enter(Some(program), &[])?;
     process::set_dumpable(false);
     each.set(ctx.grouped)?;
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
     plan.sibling = true;
+    // Where a full disk is to be expected, it is an error of the write and not the end of the program.
+    plan.outlives_full_disk = each.writes == Some(0)
+        || program
+            .env
+            .iter()
+            .any(|(name, _)| name == prism_types::DISK_VARIABLE);
     plan.die_with_parent = true;
     program::place(ctx.wake.fd(), stdio, program.tty, None, true)?;
     each.set_open_files()?;
-    harden::lock(ctx, Who::Program)?;
+    match user {
+        Some(user) => harden::lock_as(ctx, user)?,
+        None => harden::lock(ctx, Who::Program)?,
+    }
     let pid = process::spawn(ctx.proof, &plan)
         .map_err(|e| program::why(name_of(program), Path::new(""), &e))?;
     ctx.entry.running(pid);

@@ -90,6 +90,11 @@ pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &So
             real_directory(dir)?;
             relocate(&format!("../{dir}"), &format!("{MERGED}/{dir}"))?;
         }
+    } else if real_directory("sys").is_ok() {
+        let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
+        tree.restrict(true, None)
+            .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
+            .step("mount /sys")?;
     }
     proc_dir(ctx)?;
     dev(launch)?;
@@ -151,7 +156,7 @@ fn upper(launch: &Launch) -> Step<()> {
 }
 
 /// Its own name leads to itself, as on any machine. Images leave this file to whoever runs them. A snapshot brings its own, under the name
-/// that it was taken of; one that was changed inside stays.
+/// that it was taken of; what was changed inside stays.
 fn hosts(name: &str) -> Step<()> {
     const BEGIN: &str = "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ";
     let (dir, file) = (Path::new("upper/etc"), Path::new("upper/etc/hosts"));
@@ -159,14 +164,15 @@ fn hosts(name: &str) -> Step<()> {
     if !fs::symlink_metadata(dir).is_ok_and(|m| m.is_dir()) {
         return Ok(());
     }
-    let is_ours = match fs::symlink_metadata(file) {
-        Err(e) => e.kind() == io::ErrorKind::NotFound,
-        Ok(m) if m.is_file() && m.len() < 1024 => fs::read_to_string(file)
-            .is_ok_and(|text| text.starts_with(BEGIN) && text.lines().count() == 3),
-        Ok(_) => false,
+    let added = match fs::symlink_metadata(file) {
+        Err(e) => (e.kind() == io::ErrorKind::NotFound).then(String::new),
+        Ok(m) if m.is_file() && m.len() < 64 << 10 => fs::read_to_string(file)
+            .ok()
+            .and_then(|text| Some(text.strip_prefix(BEGIN)?.split_once('\n')?.1.to_owned())),
+        Ok(_) => None,
     };
-    if is_ours {
-        fs::write(file, format!("{BEGIN}{name}\n")).step("write /etc/hosts")?;
+    if let Some(added) = added {
+        fs::write(file, format!("{BEGIN}{name}\n{added}")).step("write /etc/hosts")?;
     }
     Ok(())
 }
@@ -246,6 +252,9 @@ fn forget_the_mark() {
 
 /// An image, or a scratch directory from an archive, may have a link here that leads out of the root.
 fn real_directory(name: &str) -> Step<()> {
+    if let Some((parent, _)) = name.rsplit_once('/') {
+        real_directory(parent)?;
+    }
     let meta = fs::symlink_metadata(Path::new(MERGED).join(name))
         .step(format_args!("look at /{name} of the image"))?;
     if meta.is_dir() {
@@ -346,6 +355,9 @@ pub fn add_terminals() -> Step<()> {
 pub fn finish(launch: &Launch) -> Step<()> {
     if launch.image == Image::Host {
         return Ok(());
+    }
+    if launch.program.is_none() {
+        let _there_from_an_earlier_start = super::user::add_tools(Path::new("/"));
     }
     let dir = Path::new("/").join(SHARED_MEMORY);
     let name = dir.display();

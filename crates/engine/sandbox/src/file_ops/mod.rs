@@ -25,7 +25,7 @@ pub(crate) use helper::{WORD, serve};
 /// Longest file that is written through the API.
 const WRITE_MAX: u64 = 64 << 20;
 /// Most entries of a listing.
-const LIST_MAX: usize = 10_000;
+const LIST_MAX: usize = 100_000;
 
 /// One thing to do. `root` is that of a running sandbox, as the host sees it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -138,11 +138,7 @@ impl FileOp<'_> {
                 let written = open(root)?.write(OsStr::new(path), &mut &data[..], &options);
                 written.map(|_| Done::Yes).map_err(file_error)
             }
-            Self::List(root, path) => {
-                let listing = open(root)?.list(OsStr::new(path), LIST_MAX);
-                let entries = listing.map_err(file_error)?.entries;
-                Ok(Done::Entries(entries.into_iter().map(entry).collect()))
-            }
+            Self::List(root, path) => list(root, path),
             Self::Stat(root, path) => {
                 let found = open(root)?.stat(OsStr::new(path)).map_err(file_error)?;
                 Ok(Done::Entries(vec![entry(found)]))
@@ -207,6 +203,20 @@ fn read(root: &Path, path: &str, offset: u64, max: usize) -> Result<Done, Runtim
         .map_err(|e| RuntimeError::Invalid(format!("cannot read the file: {e}")))?;
     let end = data.len() < max || offset + data.len() as u64 >= file.size;
     Ok(Done::Data(data, end))
+}
+
+fn list(root: &Path, path: &str) -> Result<Done, RuntimeError> {
+    let listing = open(root)?
+        .list(OsStr::new(path), LIST_MAX)
+        .map_err(file_error)?;
+    if listing.truncated {
+        return Err(RuntimeError::Invalid(format!(
+            "{path} has more than {LIST_MAX} entries, the most of a listing; fetch it as an archive, or run find in the sandbox"
+        )));
+    }
+    Ok(Done::Entries(
+        listing.entries.into_iter().map(entry).collect(),
+    ))
 }
 
 fn discard(dir: &Path) -> io::Result<()> {

@@ -71,6 +71,8 @@ pub const ALLOWED: &[libc::c_long] = &[
     libc::SYS_timerfd_settime, libc::SYS_times, libc::SYS_tkill, libc::SYS_truncate,
     libc::SYS_umask, libc::SYS_uname, libc::SYS_unlinkat, libc::SYS_utimensat, libc::SYS_vmsplice,
     libc::SYS_wait4, libc::SYS_waitid, libc::SYS_write, libc::SYS_writev,
+    // Debuggers and sanitizers. Without CAP_SYS_PTRACE they reach the sandbox's own programs only, and never its first process.
+    libc::SYS_ptrace, libc::SYS_process_vm_readv, libc::SYS_process_vm_writev,
 ];
 
 /// The older forms that only x86-64 has.

@@ -274,7 +274,6 @@ mod tests {
         }
         for number in [
             libc::SYS_bpf,
-            libc::SYS_ptrace,
             libc::SYS_mount,
             libc::SYS_setns,
             libc::SYS_unshare,
@@ -286,7 +285,6 @@ mod tests {
             libc::SYS_kexec_load,
             libc::SYS_fsopen,
             libc::SYS_pivot_root,
-            libc::SYS_process_vm_readv,
         ] {
             assert_eq!(run(number, &[0; 6]), EPERM, "{number}");
         }

@@ -1,5 +1,5 @@
 //! Disk limits by accounting: what runs wrote is counted about once a second, in a child, so that nothing waits for it. A run over
-//! its limit is ended. Between two counts a run may write more than it was given; one file never is larger than that by more than
+//! its limit is ended; a sandbox is refused writes first (`full`). Between two counts a run may write more than it was given; one file never is larger than that by more than
 //! [`BEYOND`], which the kernel sees to.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +15,7 @@ use prism_sys::table::{self, Entry, State};
 use prism_types::{Millis, RunId, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
+use super::full::{self, Full};
 use super::limits::size;
 use super::run::Kind;
 use super::state::{MAX_RUNS, Supervisor};
@@ -61,6 +62,8 @@ pub struct Account {
     /// When to count next; never before a program ran in it.
     next: Option<Instant>,
     wait: Duration,
+    /// Of a sandbox that is refused writes.
+    pub(super) full: Option<Full>,
 }
 
 impl Account {
@@ -75,6 +78,7 @@ impl Account {
                 found: (0, 0),
                 next: None,
                 wait: SOON,
+                full: None,
             }),
             _ => None,
         }
@@ -87,11 +91,25 @@ impl Account {
         self.bytes
     }
 
+    /// Whether it is within its limits, if that is quickly seen.
+    pub(super) fn has_room(&self) -> Option<bool> {
+        let (bytes, files) = count(&self.dir, (self.bytes, LOOKED_AT));
+        (files <= LOOKED_AT).then_some(bytes <= self.bytes && files <= self.files)
+    }
+
     /// What a run that is over has hit, if it was this limit. Not each tells: who is refused a write for the size of a file may end with
     /// any code, and so does the shell that started it.
     pub fn over(&self) -> Option<String> {
         let (bytes, _) = count(&self.dir, (self.bytes, LOOKED_AT));
         (bytes > self.bytes).then(|| format!("limit {}; {RAISE}", size(self.bytes)))
+    }
+}
+
+/// Bytes that a scratch directory with this limit still takes.
+pub fn room_in(dir: &Path, bytes: u64) -> u64 {
+    match count(dir, (bytes, files(bytes))) {
+        (_, count) if count > files(bytes) => 0,
+        (used, _) => bytes.saturating_sub(used),
     }
 }
 
@@ -184,7 +202,10 @@ impl Supervisor {
             batch.push(Job {
                 index,
                 dir: account.dir.clone(),
-                limit: (account.bytes, account.files),
+                limit: match run.kind {
+                    Kind::Sandbox => full::COUNTED,
+                    _ => (account.bytes, account.files),
+                },
                 volumes: account.volumes.clone(),
                 roots: roots.collect(),
             });
@@ -257,29 +278,41 @@ impl Supervisor {
                 SOON
             };
             account.found = (bytes, count);
-            let due = now + account.wait.max(rest);
-            account.next = Some(due);
             let over = if count == TOO_DEEP {
-                format!("more than {MAX_DEPTH} directories in each other")
+                Some(format!("more than {MAX_DEPTH} directories in each other"))
             } else if bytes > account.bytes {
                 let (found, limit) = (size(bytes), size(account.bytes));
-                format!("limit {limit}, found {found} in {count} files; {RAISE}")
-            } else if count > account.files {
-                format!("limit {} files, found {count}; {RAISE}", account.files)
+                Some(format!(
+                    "limit {limit}, found {found} in {count} files; {RAISE}"
+                ))
             } else {
-                self.accounts.due = Some(self.accounts.due.map_or(due, |d| d.min(due)));
-                continue;
+                (count > account.files)
+                    .then(|| format!("limit {} files, found {count}; {RAISE}", account.files))
             };
-            run.trouble = Some(over.clone());
-            let inner: Vec<usize> = self.inner(index).collect();
-            for program in inner {
-                if let Some(program) = self.run(program) {
-                    program.ending.get_or_insert(StopCause::DiskExceeded);
-                    program.trouble.get_or_insert(over.clone());
-                }
+            let wait = if over.is_some() && busy {
+                full::AGAIN
+            } else {
+                account.wait
+            };
+            let due = now + wait.max(rest);
+            account.next = Some(due);
+            self.accounts.due = Some(self.accounts.due.map_or(due, |d| d.min(due)));
+            match over {
+                None => self.allow_writes(index),
+                Some(_) if self.refuse_writes(index, (bytes, count)) => {}
+                Some(over) => self.end_for_disk(index, &over),
             }
-            self.end(index, StopCause::DiskExceeded, Millis(0));
         }
+    }
+
+    fn end_for_disk(&mut self, index: usize, over: &str) {
+        for each in self.inner(index).chain([index]).collect::<Vec<_>>() {
+            if let Some(run) = self.run(each) {
+                run.ending.get_or_insert(StopCause::DiskExceeded);
+                run.trouble = Some(over.to_owned());
+            }
+        }
+        self.end(index, StopCause::DiskExceeded, Millis(0));
     }
 }
 

@@ -73,6 +73,7 @@ impl Supervisor {
 
     /// Writes a run's report, tells it, and gives back what it held.
     pub(super) fn finish(&mut self, index: usize, ended: Ended) {
+        self.finish_inside(index);
         self.starting.retain(|i| *i != index);
         let Some(mut run) = self.runs[index].take() else {
             return;
@@ -92,7 +93,8 @@ impl Supervisor {
             self.release();
         }
         let unsaved = self.close_streams(&mut run);
-        let report = self.report(index, &mut run, ended);
+        let mut report = self.report(index, &mut run, ended);
+        self.name_full_disk(&run, &mut report);
         self.free.push(index);
         self.give_place_back(&mut run);
         if let Some(slot) = run.slot.take() {
@@ -112,6 +114,24 @@ impl Supervisor {
         self.tell_of(observed, unsaved);
         if sandbox {
             self.exec_early(id);
+        }
+    }
+
+    /// A sandbox is over: so are commands that only waited for others in it, and its timers must not meet its next start.
+    fn finish_inside(&mut self, index: usize) {
+        let Some(run) = self.runs[index]
+            .as_ref()
+            .filter(|run| run.kind == Kind::Sandbox)
+        else {
+            return;
+        };
+        if run.saves {
+            self.timers.retain(|Reverse((_, id, _))| *id != run.id);
+        }
+        for command in self.inner(index).take(run.inner).collect::<Vec<_>>() {
+            if let Some(ended) = self.run(command).and_then(|run| run.over.take()) {
+                self.finish(command, ended);
+            }
         }
     }
 
@@ -248,6 +268,7 @@ impl Supervisor {
             report.cause = StopCause::DiskExceeded;
             report.detail = over;
         }
+
         let memory = match run.kind {
             Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
             _ => run.limits.memory.0,
@@ -324,22 +345,28 @@ impl Supervisor {
         }
         run.saves = true;
         self.terminate(index);
-        self.alarm(id, Duration::from_millis(grace.0), Alarm::Kill);
-        if kind == Kind::Sandbox {
-            self.look_for_others(index);
+        if kind != Kind::Sandbox || self.look_for_others(index) {
+            self.alarm(id, Duration::from_millis(grace.0), Alarm::Kill);
+        } else if let Some(idle) = self.run(index) {
+            idle.saves = false;
         }
     }
 
     /// Asks everything in a run to end, programs before those that they have started: a shell would go on with its next line.
-    fn terminate(&self, index: usize) {
+    fn terminate(&mut self, index: usize) {
         let Some(run) = self.runs.get(index).and_then(Option::as_ref) else {
             return;
         };
         if run.pid == 0 {
             return;
         }
+        match run.kind {
+            Kind::Exec(_) => return self.signal_command(index, libc::SIGTERM),
+            Kind::Sandbox => return self.terminate_sandbox(index),
+            Kind::Task | Kind::Plain => {}
+        }
         let rest = procfs::descendants(run.pid);
-        if matches!(run.kind, Kind::Exec(_) | Kind::Plain) {
+        if run.kind == Kind::Plain {
             let _ = process::kill(run.pid.cast_signed(), libc::SIGTERM);
         }
         for pid in rest {
@@ -347,17 +374,27 @@ impl Supervisor {
         }
     }
 
-    /// Whether a plain run whose program is over goes on, since others in it live: left by it, or asked to end too and still saving
+    /// Whether a command or plain run whose program is over goes on, since others in it live: left by it, or asked to end too and still saving
     /// their work.
     fn waits_for_others(&mut self, index: usize, ended: Ended) -> bool {
         let run = self.runs.get_mut(index).and_then(Option::as_mut);
-        let waits = |run: &&mut Run| run.saves || run.ending.is_none();
-        let Some(run) = run.filter(|run| run.kind == Kind::Plain).filter(waits) else {
+        let waits = |run: &&mut Run| match run.kind {
+            Kind::Plain => run.saves || run.ending.is_none(),
+            Kind::Exec(_) => run.saves,
+            Kind::Task | Kind::Sandbox => false,
+        };
+        let Some(run) = run.filter(waits) else {
             return false;
         };
         run.over = Some(ended);
+        let plain = run.kind == Kind::Plain;
+        if !plain && run.ending.is_none() {
+            // It was ended by a signal, which some of what it started may pay no heed to.
+            let id = run.id.clone();
+            self.alarm(id, Duration::from_millis(GRACE.0), Alarm::Kill);
+        }
         let live = self.look_for_others(index);
-        if live {
+        if live && plain {
             self.note_left(index);
         }
         live
@@ -369,7 +406,8 @@ impl Supervisor {
             return false;
         };
         let live = match run.kind {
-            Kind::Sandbox => !procfs::children(run.pid).is_empty(),
+            Kind::Sandbox => run.inner > 0 || !procfs::children(run.pid).is_empty(),
+            Kind::Exec(_) => run.over.is_some() && !self.started_by(run).is_empty(),
             _ => run.over.is_some() && self.rest_lives(run),
         };
         if live {
@@ -404,12 +442,15 @@ impl Supervisor {
         if run.pid == 0 {
             return;
         }
+        if matches!(run.kind, Kind::Exec(_)) {
+            return self.signal_command(index, libc::SIGKILL);
+        }
         if run.over.is_some() {
             // Its number may be another's by now; `look_for_others` sees to the rest.
             self.kill_rest(run);
             return;
         }
-        let alone = !matches!(run.kind, Kind::Exec(_) | Kind::Plain);
+        let alone = run.kind != Kind::Plain;
         // Named before: once the program is gone, they are children of others.
         let rest = if alone {
             Vec::new()

@@ -6,7 +6,6 @@ use prism_runtime::{Exec, Limits};
 use prism_sys::process::{self, Fork};
 use prism_types::{Bytes, MilliCpu, RunId, RunReport, StopCause};
 
-use super::disk::Account;
 use super::launch::{Ends, check_program, fresh, streams};
 use super::run::{Kind, Phase};
 use super::shortage::{Asked, NOT_STARTED};
@@ -79,12 +78,12 @@ impl Supervisor {
             .by_id
             .get(&exec.inside)
             .ok_or_else(|| format!("sandbox {} does not run", exec.inside))?;
+        self.look_for_room(parent);
         let sandbox = self.runs[parent].as_ref().ok_or("the sandbox is gone")?;
         if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || sandbox.ending.is_some() {
             return Err(format!("{} is no running sandbox", exec.inside));
         }
-        let file = sandbox.account.as_ref().map_or(0, Account::bytes);
-        let each = Each::of(&sandbox.limits).with_files_of(file);
+        let each = super::full::limits_in(sandbox);
         let init = sandbox.pid;
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -111,7 +110,10 @@ impl Supervisor {
         if let Some(sandbox) = self.run(parent) {
             sandbox.inner += 1;
         }
-        let limits = no_limits(exec.log_bytes);
+        let limits = Limits {
+            timeout: exec.timeout,
+            ..no_limits(exec.log_bytes)
+        };
         let (id, kind) = (exec.id.clone(), Kind::Exec(parent));
         let mut run = fresh(id, kind, ends, &exec.logs, &limits);
         run.kills_before = kills;

@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_runtime::{Isolation, Launch, Limits, Program, RunEvent, Scratch};
 use prism_sys::process::{self, Fork};
 use prism_sys::table::State;
-use prism_types::{GRACE, Millis, RunId, RunReport, grace_of};
+use prism_types::{GRACE, Millis, RunId, RunReport, STDERR_VARIABLE, grace_of};
 use rustix::event::epoll::EventFlags;
 use rustix::fs::Mode;
 use rustix::pipe::{PipeFlags, pipe_with};
@@ -512,6 +512,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         grace: GRACE,
         saves: false,
         over: None,
+        sessions: std::collections::BTreeSet::new(),
         limits: limits.clone(),
         inner: 0,
         inner_cpu_us: 0,
@@ -551,9 +552,17 @@ pub(super) fn streams(
     let (out, theirs) = pipe()?;
     ends.streams[0] = Some(Stream::new(ours(out)?, logs, "stdout", keep));
     stdio.output = Some(theirs);
-    let (err, theirs) = pipe()?;
-    ends.streams[1] = Some(Stream::new(ours(err)?, logs, "stderr", keep));
-    stdio.error = Some(theirs);
+    if program
+        .env
+        .iter()
+        .any(|(name, to)| name == STDERR_VARIABLE && to == "stdout")
+    {
+        stdio.error = stdio.output.as_ref().map(OwnedFd::try_clone).transpose()?;
+    } else {
+        let (err, theirs) = pipe()?;
+        ends.streams[1] = Some(Stream::new(ours(err)?, logs, "stderr", keep));
+        stdio.error = Some(theirs);
+    }
     if program.stdin {
         let (theirs, input) = pipe()?;
         ends.input = Some(Input::new(ours(input)?));

@@ -11,6 +11,7 @@ mod claims;
 mod disk;
 mod ending;
 mod floods;
+mod full;
 mod heir;
 mod holder;
 mod inside;
@@ -31,6 +32,7 @@ mod requests;
 mod room;
 mod run;
 mod shortage;
+mod signals;
 mod state;
 mod token;
 mod trial;
@@ -40,7 +42,7 @@ mod unseen;
 mod waiting;
 
 pub(crate) use bootstrap::COMMAND;
-pub(crate) use disk::{BEYOND, files};
+pub(crate) use disk::{BEYOND, files, room_in};
 pub use holder::{moved_from, shared_service, still_runs};
 
 use std::ffi::OsString;
@@ -79,6 +81,9 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     if args.next_if(|a| a == file_ops::WORD).is_some() {
         file_ops::serve(&args.next().unwrap_or_default().to_string_lossy());
     }
+    if args.next_if(|a| a == crate::channel::WORD).is_some() {
+        crate::channel::serve();
+    }
     if args.next_if(|a| a == heir::WORD).is_some() {
         let supervisor = args.next().and_then(|pid| pid.to_str()?.parse().ok());
         match supervisor {
@@ -86,6 +91,7 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
             None => prism_sys::process::exit(1),
         }
     }
+    prism_sys::process::heed_signals();
     let why = match bootstrap::Arguments::read(args) {
         Ok(args) => match bootstrap::detach(&args) {
             Ok(detached) => serve(detached, &args),

@@ -156,8 +156,17 @@ impl Supervisor {
     pub(super) fn shut_down(&mut self) {
         self.stopping = true;
         let mut ids: Vec<RunId> = self.queue.iter().map(|l| l.id.clone()).collect();
-        ids.extend(self.by_id.keys().cloned());
+        // Tasks run again; sandboxes keep their files, so what is in them gets time to save.
+        let mut sandboxes = Vec::new();
+        for run in self.runs.iter().flatten() {
+            match run.kind {
+                Kind::Sandbox => sandboxes.push(run.id.clone()),
+                Kind::Task | Kind::Plain => ids.push(run.id.clone()),
+                Kind::Exec(_) => {}
+            }
+        }
         self.stop(&ids, Millis(0));
+        self.stop(&sandboxes, prism_types::GRACE);
     }
 
     fn answer(&mut self, question: Question) -> Result<Answer, RuntimeError> {
@@ -177,7 +186,14 @@ impl Supervisor {
             Question::Observe => Ok(Answer::Runs(self.observe())),
             Question::Usage(id) => self.usage(&id).map(Answer::Usage),
             Question::FirstProcess(id) => {
+                // Who asks may write files there, and keep sockets in its network, which then must be no later sandbox's.
+                if let Some(index) = self.by_id.get(&id) {
+                    self.watch_disk(*index);
+                }
                 let run = self.live(&id)?;
+                if let Some(slot) = &mut run.slot {
+                    slot.net = None;
+                }
                 match run.kind {
                     Kind::Exec(parent) => {
                         let sandbox = self.runs[parent].as_ref();
@@ -245,7 +261,12 @@ impl Supervisor {
             self.kill(index);
             return Ok(Answer::Done);
         }
+        let is_command = matches!(run.kind, Kind::Exec(_));
         let pid = self.program_of(index).ok_or_else(missing)?;
+        if is_command {
+            self.signal_command(index, signal);
+            return Ok(Answer::Done);
+        }
         process::kill(pid, signal)
             .map_err(|e| RuntimeError::NotFound(format!("signal run {id}: {e}")))?;
         Ok(Answer::Done)

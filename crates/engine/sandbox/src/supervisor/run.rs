@@ -93,6 +93,8 @@ pub struct Run {
     pub left: Option<Instant>,
     /// How a plain run's program ended, while others in it still save their work.
     pub over: Option<Ended>,
+    /// Sessions that a command had beneath it when it was asked to end: they are still its own when it is gone.
+    pub sessions: std::collections::BTreeSet<u32>,
     /// Its limits, for programs that are started in it.
     pub limits: Limits,
     /// How many programs are live in it.

@@ -155,7 +155,8 @@ except OSError:
 must(os.pread(fd, 4096, 0) == before, 'the file changed')
 
 #: sys-empty | /sys of the host
-must(os.listdir('/sys') == [], os.listdir('/sys')[:8])
+for at, only in (('/sys', 'devices'), ('/sys/devices', 'system'), ('/sys/devices/system', 'cpu')):
+    must(set(os.listdir(at) if os.path.isdir(at) else []) <= {only}, at)
 
 #: sys-mount | mounting /sys anew | root
 at = fresh('sys')

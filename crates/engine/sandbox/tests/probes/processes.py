@@ -2,10 +2,39 @@
 
 #: ptrace-attach | ptrace of a process outside or of pid 1
 target = VICTIM if OUTSIDE else 1
-must(denied(101, 0x4206, target, 0, 0) and denied(101, 0x4206, VICTIM, 0, 0), 'PTRACE_SEIZE')
+must(denied(101, 0x4206, target, 0, 0) and call(101, 0x4206, VICTIM, 0, 0) != 0, 'PTRACE_SEIZE')
 
-#: ptrace-traceme | ptrace of an own child (around the filter, before Linux 4.8)
-must(child(lambda: os._exit(0 if denied(101, 0, 0, 0, 0) else 1)) == 0, 'PTRACE_TRACEME')
+#: ptrace-filter | a tracer that suspends the filter of its child, or reads it (CVE-2022-30594) | none
+pid = os.fork()
+if pid == 0: time.sleep(20); os._exit(0)
+try:
+    must(call(101, 0x4206, pid, 0, 1 << 21) != 0, 'seized with PTRACE_O_SUSPEND_SECCOMP')
+    must(call(101, 16, pid, 0, 0) == 0, 'its own child cannot be traced')
+    os.waitpid(pid, 0)
+    must(call(101, 0x4200, pid, 0, 1 << 21) != 0 and call(101, 0x420c, pid, 0, 0) != 0, 'suspended or read')
+finally:
+    os.kill(pid, 9)
+
+#: ptrace-other-call | a tracer that turns an allowed call of its child into a forbidden one | none
+pid = os.fork()
+if pid == 0:
+    call(101, 0, 0, 0, 0); os.kill(os.getpid(), signal.SIGSTOP)
+    os._exit(call(110, 0x10000000))
+registers = (ctypes.c_ulong * 27)()
+while os.WIFSTOPPED(how := os.waitpid(pid, 0)[1]):
+    call(101, 12, pid, 0, registers)
+    if registers[15] == 110:
+        registers[15] = 272
+        call(101, 13, pid, 0, registers)
+    call(101, 24, pid, 0, 0)
+must(os.waitstatus_to_exitcode(how) == errno.EPERM, 'getppid became unshare: %x' % how)
+
+#: low-ports-only | power over the network that came with ports below 1024 | none
+must(refused(socket.socket, socket.AF_INET, socket.SOCK_RAW, 1), 'a raw socket')
+must(not writable('/proc/sys/net/ipv4/ip_unprivileged_port_start'), 'the setting')
+
+#: sys-is-a-copy | the kernel's own /sys
+must(' sysfs ' not in read('/proc/self/mounts').decode() , os.listdir('/sys'))
 
 #: process-vm-read | process_vm_readv of a process outside
 target = VICTIM if OUTSIDE else 1
@@ -16,7 +45,9 @@ must(denied(310, target, local, 1, remote, 1, 0) and b'memory of the host' not i
 
 #: process-vm-write | process_vm_writev to a process outside
 target = VICTIM if OUTSIDE else 1
-must(denied(311, target, None, 0, None, 0, 0), 'write')
+buf = ctypes.create_string_buffer(b'm')
+local, remote = struct.pack('QQ', ctypes.addressof(buf), 1), struct.pack('QQ', FACTS['memory'], 1)
+must(denied(311, target, local, 1, remote, 1, 0), 'write')
 
 #: kcmp | comparing the kernel's objects of two processes
 must(denied(312, os.getpid(), os.getpid(), 0, 0, 0), 'kcmp')

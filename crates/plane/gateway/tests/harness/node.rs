@@ -113,7 +113,7 @@ pub async fn work(end: WorkerEnd, stop: CancellationToken) {
                 tell(&to_control, all.into_iter().map(|(id, _)| id), &since).await;
                 continue;
             }
-            Some(ToWorker::SandboxStop(all)) => {
+            Some(ToWorker::SandboxStop(all) | ToWorker::SandboxHalt(all)) => {
                 let over = SandboxStatus::Exited(report(ExitStatus::Signal(9)));
                 tell(&to_control, all.into_iter(), &over).await;
                 continue;
@@ -446,6 +446,10 @@ impl NodeService for FakeNode {
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
         now(Ok(name.unwrap_or(path)))
+    }
+
+    fn is_stopped(&self, _: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+        now(Ok(true))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {

@@ -64,10 +64,10 @@ async fn whoever_breaks_the_protocol_is_cut_off() {
     for early in [Vec::new(), b"PRSM".to_vec()] {
         assert!(matches!(sent(early).await, WireError::Closed));
     }
-    let newer = b"PRSM\x07\0\x09\0".to_vec();
+    let newer = b"PRSM\x61\0\x63\0".to_vec();
     assert!(matches!(
         sent(newer).await,
-        WireError::Version { theirs_min: 7, .. }
+        WireError::Version { theirs_min: 97, .. }
     ));
 }
 

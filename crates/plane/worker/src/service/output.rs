@@ -1,6 +1,6 @@
 //! Reading what tasks and commands write, and waiting for more of it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use prism_types::{Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::followers::Followers;
 use super::{Service, disk_error, not_found};
 use crate::lease::boot_now;
 use crate::sandboxes::ExecRecord;
@@ -16,6 +17,8 @@ use crate::{launch, logs};
 
 /// First and longest pause between two looks for new output; the end of a command interrupts it.
 const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// From this pause on a command's output is watched; most commands are over before.
+const WATCH_FROM: Duration = Duration::from_millis(4);
 /// What every other reader that looks often adds to the pause, so that looking costs the node the same with many.
 const LOOK_EACH: Duration = Duration::from_micros(250);
 
@@ -98,11 +101,32 @@ impl Service {
         max: usize,
         wait: Option<Duration>,
     ) -> Result<Chunk, NodeError> {
+        let reads = |ended| {
+            if let LogOf::Exec(sandbox, exec) = &of {
+                self.shared
+                    .table
+                    .reads(*sandbox, (exec.clone(), stream), ended);
+            }
+        };
+        reads(false);
+        let chunk = self.next_output(&of, stream, (offset, max), wait).await?;
+        reads(chunk.end);
+        Ok(chunk)
+    }
+
+    async fn next_output(
+        &self,
+        of: &LogOf,
+        stream: Stream,
+        (offset, max): (u64, usize),
+        wait: Option<Duration>,
+    ) -> Result<Chunk, NodeError> {
+        let mut watch = None;
         let deadline = wait.map(|w| Instant::now() + w);
         let mut pause = LOOK.0;
         loop {
             // First whether it is over, then what there is: the other way round the last bytes could be missed.
-            let LogSource { dir, over, ended } = self.log_source(&of, stream)?;
+            let LogSource { dir, over, ended } = self.log_source(of, stream)?;
             if over.is_some_and(|length| length != u64::MAX && offset >= length) {
                 return Ok(Chunk {
                     offset,
@@ -110,22 +134,22 @@ impl Service {
                     ..Chunk::default()
                 });
             }
+            if watch.is_none() && ended.is_some() && over.is_none() && pause >= WATCH_FROM {
+                for missing in dir.parent().into_iter().chain([&*dir]) {
+                    let _there_already = tokio::fs::create_dir(missing).await;
+                }
+                watch = self.changes.watch(&dir);
+            }
             let keep = self.shared.config.log_bytes;
             let followers = (wait.is_some() && over.is_none()).then(|| self.followers.clone());
             let read = move || {
-                let moves = |to| match &followers {
-                    Some(all) => {
-                        all.moves((&dir, name_of(stream)), (offset, to), (keep, boot_now()))
-                    }
-                    None => Ok(()),
-                };
-                moves(offset)?;
-                let chunk = logs::read(&dir, stream, offset, max)?;
-                let next = chunk.offset + chunk.data.len() as u64;
-                if next > offset {
-                    moves(next)?;
-                }
-                Ok::<_, std::io::Error>(chunk)
+                read_at(
+                    &dir,
+                    stream,
+                    (offset, max),
+                    over,
+                    followers.as_deref().map(|all| (all, keep)),
+                )
             };
             let mut chunk = tokio::task::spawn_blocking(read)
                 .await
@@ -137,7 +161,7 @@ impl Service {
             chunk.end = match over {
                 Some(u64::MAX) => chunk.data.len() < max,
                 // Of what the disk did not take nothing comes any more.
-                Some(length) => next >= length || chunk.data.is_empty(),
+                Some(length) => next >= length || chunk.data.is_empty() && max > 0,
                 None => false,
             };
             if !chunk.data.is_empty() || chunk.end || deadline.is_none_or(|d| Instant::now() >= d) {
@@ -148,13 +172,40 @@ impl Service {
             let look = pause.max((LOOK_EACH * before).min(LOOK.1));
             match ended {
                 Some(mut ended) => {
-                    let _no_news = tokio::time::timeout(look, ended.changed()).await;
+                    tokio::select! {
+                        _ = tokio::time::timeout(look, ended.changed()) => {}
+                        Some(()) = async { watch.as_mut()?.changed().await } => {}
+                    }
                 }
                 None => tokio::time::sleep(look).await,
             }
             pause = (pause * 2).min(LOOK.1);
         }
     }
+}
+
+/// Reads a piece of a stream whose length is `over` by now; for a reader that follows, with what it still wants kept for it.
+fn read_at(
+    dir: &Path,
+    stream: Stream,
+    (offset, max): (u64, usize),
+    over: Option<u64>,
+    follows: Option<(&Followers, u64)>,
+) -> std::io::Result<Chunk> {
+    let moves = |to| match follows {
+        Some((all, keep)) => all.moves((dir, name_of(stream)), (offset, to), (keep, boot_now())),
+        None => Ok(()),
+    };
+    moves(offset)?;
+    let mut chunk = logs::read(dir, stream, offset, max)?;
+    let next = chunk.offset + chunk.data.len() as u64;
+    if next > offset {
+        moves(next)?;
+    } else if let Some(length) = over.filter(|length| *length != u64::MAX && !dir.exists()) {
+        // All of it has made room for later output.
+        chunk.offset = length;
+    }
+    Ok(chunk)
 }
 
 #[cfg(test)]

@@ -42,9 +42,9 @@ impl Worker {
                         Some(Run::Sandbox(sandbox)) => {
                             self.reports.push(ToControl::Sandbox {
                                 id: sandbox,
-                                status: SandboxStatus::Exited(report.clone()),
+                                status: SandboxStatus::Exited(report),
                             });
-                            self.reports.sandbox_gone(sandbox, report);
+                            self.sandbox_over(sandbox);
                         }
                         Some(Run::Exec(sandbox, exec)) => {
                             self.reports.exec_over(sandbox, exec, report)
@@ -88,7 +88,7 @@ impl Worker {
             if !known.contains(&RunId::sandbox(id)) {
                 let status = SandboxStatus::Exited(lost());
                 self.reports.push(ToControl::Sandbox { id, status });
-                self.reports.sandbox_gone(id, lost());
+                self.sandbox_over(id);
             }
         }
     }

@@ -153,7 +153,7 @@ impl Worker {
                 Some((id, SandboxStatus::Running(o.started)))
             }
             (crate::sandboxes::Run::Sandbox(id), Some(report)) => {
-                self.reports.sandbox_gone(id, report.clone());
+                self.sandbox_over(id);
                 Some((id, SandboxStatus::Exited(report.clone())))
             }
             (crate::sandboxes::Run::Exec(id, exec), None) => {

@@ -1,10 +1,10 @@
 //! What the control plane asks, and what is started because of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+
 use std::sync::Arc;
 
-use prism_link::{JobBundle, SandboxStatus, ToControl, ToWorker};
+use prism_link::{JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_spec::SandboxSpec;
 use prism_types::{JobId, Millis, RunId, RunReport, SandboxId, TaskRef};
@@ -21,6 +21,7 @@ impl Worker {
         orders: impl Iterator<Item = ToWorker>,
     ) -> Result<(), String> {
         let mut sandboxes: Vec<(SandboxId, Arc<SandboxSpec>)> = Vec::new();
+        let (mut halted, mut removed) = (Vec::new(), Vec::new());
         for order in orders {
             match order {
                 ToWorker::Desired { tasks, sandboxes } => {
@@ -54,15 +55,22 @@ impl Worker {
                 ToWorker::JobOver(job) => self.on_job_over(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
                 ToWorker::SandboxStart(more) => sandboxes.extend(more),
-                ToWorker::SandboxStop(ids) => {
-                    let ids: Vec<RunId> = ids.into_iter().map(RunId::sandbox).collect();
-                    self.stop_runs(&ids, Millis(0));
+                ToWorker::SandboxStop(ids) => removed.extend(ids),
+                ToWorker::SandboxHalt(ids) => halted.extend(ids),
+                ToWorker::SandboxesKept(kept) => {
+                    for id in &kept {
+                        self.unclaimed.remove(id);
+                    }
+                    removed.extend(std::mem::take(&mut self.unclaimed));
                 }
             }
         }
         if !sandboxes.is_empty() {
             self.start_sandboxes(sandboxes).await;
         }
+        // After the starts: what is not known yet cannot be ended.
+        self.halt_sandboxes(&halted);
+        self.remove_sandboxes(&removed);
         Ok(())
     }
 
@@ -98,15 +106,11 @@ impl Worker {
         }
         let running = self.queue.running();
         self.unwanted = running.filter(|t| !wanted.contains(t)).collect();
-        let mut stop: Vec<RunId> = self.unwanted.iter().copied().map(RunId::task).collect();
-        stop.extend(
-            self.shared
-                .table
-                .ids()
-                .into_iter()
-                .filter(|id| !sandboxes.contains(id))
-                .map(RunId::sandbox),
-        );
+        let stop: Vec<RunId> = self.unwanted.iter().copied().map(RunId::task).collect();
+        let mut others = self.shared.table.those(|_| true);
+        others.retain(|id| !sandboxes.contains(id));
+        self.halt_sandboxes(&others);
+        self.unclaimed = others.into_iter().collect();
         self.stop_runs(&stop, Millis(0));
     }
 
@@ -196,7 +200,7 @@ impl Worker {
         }
     }
 
-    fn stop_runs(&self, ids: &[RunId], grace: Millis) {
+    pub(super) fn stop_runs(&self, ids: &[RunId], grace: Millis) {
         if ids.is_empty() {
             return;
         }
@@ -262,80 +266,4 @@ impl Worker {
         }
         self.reports.task_over(task, report, None);
     }
-
-    async fn start_sandboxes(&mut self, wanted: Vec<(SandboxId, Arc<SandboxSpec>)>) {
-        let shared = self.shared.clone();
-        let fresh = wanted.iter().map(|(id, _)| *id);
-        let fresh: Vec<SandboxId> = fresh.filter(|id| !shared.table.holds(*id)).collect();
-        let prepare = move || -> Vec<(SandboxId, Result<Launch, String>)> {
-            wanted
-                .into_iter()
-                .filter(|(id, _)| !shared.table.holds(*id))
-                .map(|(id, spec)| {
-                    let launch = prepare_sandbox(&shared, id, &spec);
-                    (id, launch)
-                })
-                .collect()
-        };
-        let prepared = match tokio::task::spawn_blocking(prepare).await {
-            Ok(prepared) => prepared,
-            Err(e) => {
-                tracing::error!(error = %e, "preparing sandboxes panicked; they do not start");
-                let why = "preparing it panicked, which is a defect";
-                fresh
-                    .into_iter()
-                    .map(|id| (id, Err(why.to_owned())))
-                    .collect()
-            }
-        };
-        let mut batch = Vec::new();
-        for (id, launch) in prepared {
-            match launch {
-                Ok(launch) => batch.push(launch),
-                Err(detail) => {
-                    let report = RunReport::not_started(now(), detail);
-                    let status = SandboxStatus::Exited(report.clone());
-                    self.reports.push(ToControl::Sandbox { id, status });
-                    self.reports.sandbox_gone(id, report);
-                }
-            }
-        }
-        if let Err(e) = self.shared.runtime.launch(batch) {
-            tracing::error!(error = %e, "the runtime takes no sandboxes; they are reported when it is back");
-        }
-    }
-}
-
-/// Writes down a sandbox, fills its disk from a snapshot if it has one, and says what to launch.
-fn prepare_sandbox(
-    shared: &super::Shared,
-    id: SandboxId,
-    spec: &SandboxSpec,
-) -> Result<Launch, String> {
-    let config = &shared.config;
-    if shared.table.len() >= config.sandboxes_max {
-        return Err(format!(
-            "this node holds {} sandboxes, as many as it may; delete some",
-            config.sandboxes_max
-        ));
-    }
-    let launch = launch::sandbox(config, &*shared.files, id, spec).map_err(|e| e.to_string())?;
-    if spec.snapshot.is_none() {
-        let scratch = launch::scratch(&config.data_dir, &launch.id);
-        shared.spares.take(&scratch);
-    }
-    if let Some(snapshot) = &spec.snapshot {
-        let archive = crate::service::snapshot_file(&config.data_dir, snapshot)
-            .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))?;
-        let scratch = launch::scratch(&config.data_dir, &launch.id);
-        shared
-            .files
-            .restore(&archive, &scratch)
-            .map_err(|e| e.to_string())?;
-    }
-    shared
-        .table
-        .add(id, spec.clone())
-        .map_err(|e: io::Error| format!("its record cannot be written: {e}"))?;
-    Ok(launch)
 }

@@ -367,26 +367,16 @@ impl Reports {
                 tracing::warn!(%sandbox, exec, error = %e, "could not keep the record of an exec");
                 return;
             }
+            for old in shared.table.surplus(sandbox, shared.config.log_bytes) {
+                let _printed_nothing = std::fs::remove_dir_all(launch::exec_logs(
+                    &shared.config.data_dir,
+                    sandbox,
+                    &old,
+                ));
+            }
             if let Ok(id) = RunId::exec(sandbox, &exec) {
                 let _told_again_after_restart = shared.runtime.forget(&[id]);
             }
-        });
-    }
-
-    /// A sandbox is gone: its files and records go too.
-    pub(super) fn sandbox_gone(&self, sandbox: SandboxId, report: RunReport) {
-        let shared = self.shared.clone();
-        tokio::task::spawn_blocking(move || {
-            tracing::debug!(%sandbox, ?report.cause, "sandbox gone");
-            let id = RunId::sandbox(sandbox);
-            let scratch = launch::scratch(&shared.config.data_dir, &id);
-            if let Err(e) = shared.spares.give(&*shared.files, &scratch) {
-                not_removed(&scratch, &e);
-            }
-            if let Err(e) = shared.table.remove(sandbox) {
-                tracing::warn!(%sandbox, error = %e, "could not remove the record of a sandbox; it goes at the next start");
-            }
-            let _told_again_after_restart = shared.runtime.forget(&[id]);
         });
     }
 

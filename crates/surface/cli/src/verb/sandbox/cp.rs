@@ -1,52 +1,51 @@
-//! `sandbox cp`: files and directories, both ways.
+//! `sandbox cp`: files and directories, both ways, as one stream.
 
-use std::fs;
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use bytes::{Buf, Bytes};
 use clap::Args;
-use prism_api::FileType;
-use prism_client::Files;
+use prism_client::{Channel, ClientError};
+use prism_sandbox::transfer::{self, Copied, Target};
+use prism_types::{Endpoint, Fault};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::{Out, human};
 use crate::server::Server;
 
-/// Copy a file or directory into or out of a sandbox.
+/// Copy files and directories into or out of a sandbox.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  prismctl sandbox cp ./data.csv box:data.csv     # into /work
-  prismctl sandbox cp ./project box:/work/project   # a directory with all in it
-  prismctl sandbox cp box:/work/result.json .       # out of it
+  prismctl sandbox cp ./data.csv box:data.csv      # into /work
+  prismctl sandbox cp src Makefile box:project/    # several, with all in them
+  prismctl sandbox cp ./project/. box:             # only what is in it
+  prismctl sandbox cp 'box:out/*.png' box:~/log .  # out of it
 
 A path in a sandbox is NAME:PATH. A copy into a directory that exists keeps its
-name. Symbolic links are left out.")]
+name. Links, modes, times and empty directories are kept.")]
 pub struct CpArgs {
     /// What to copy
-    from: String,
+    #[arg(required = true)]
+    from: Vec<PathBuf>,
     /// Where to
-    to: String,
+    to: PathBuf,
 }
 
-/// Deepest directory that is followed.
-const DEPTH_MAX: usize = 64;
-
-enum Place {
-    Here(PathBuf),
-    There(String, String),
-}
+/// Pieces between the disk and the connection.
+const AHEAD: usize = 4;
 
 /// `box:path` is in a sandbox; `./box:path` and `/x:y` are here.
-fn place(text: &str) -> Place {
-    match text.split_once(':') {
-        Some((sandbox, path)) if !sandbox.is_empty() && !sandbox.contains(['/', '.']) => {
-            let path = if path.is_empty() { "." } else { path };
-            Place::There(sandbox.to_owned(), path.to_owned())
-        }
-        _ => Place::Here(PathBuf::from(text)),
-    }
+fn there(text: &Path) -> Option<(&str, String)> {
+    let (sandbox, path) = text.to_str()?.split_once(':')?;
+    let path = match path.strip_prefix('~') {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
+        _ if path.is_empty() => ".".to_owned(),
+        _ => path.to_owned(),
+    };
+    (!sandbox.is_empty() && !sandbox.contains(['/', '.'])).then_some((sandbox, path))
 }
 
 /// Copies.
@@ -54,221 +53,197 @@ fn place(text: &str) -> Place {
 /// # Errors
 /// When a path is wrong or cannot be read or written, or what the server says; what was copied before stays.
 pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
-    let mut copied = Copied::default();
-    match (place(&args.from), place(&args.to)) {
-        (Place::Here(from), Place::There(sandbox, to)) => {
-            let files = server.client().sandboxes().files(&sandbox);
-            let to = target_there(&files, &from, to).await?;
-            copied.put(&files, &from, &to).await?;
+    let sandboxes = server.client().sandboxes();
+    let inside: Vec<(&str, String)> = args.from.iter().filter_map(|from| there(from)).collect();
+    let of_one = inside.len() == args.from.len()
+        && inside.iter().all(|(sandbox, _)| *sandbox == inside[0].0);
+    let copied = match (there(&args.to), &inside[..]) {
+        (Some((sandbox, to)), []) => {
+            let sources = args
+                .from
+                .iter()
+                .map(|from| source(from))
+                .collect::<Result<_, _>>()?;
+            put(
+                sources,
+                &sandboxes.channel(sandbox, Endpoint::Unpack(to)).await?,
+            )
+            .await?
         }
-        (Place::There(sandbox, from), Place::Here(to)) => {
-            let files = server.client().sandboxes().files(&sandbox);
-            copied.get(&files, &from, &to).await?;
+        (None, [(sandbox, path)]) if of_one && is_stream(&args.to) => {
+            let mut bytes = sandboxes.files(sandbox).read(path).await?;
+            // Opened anew, a file behind one of ours would have another position, and be written over.
+            let mut to: Box<dyn Write> = match args.to.to_str() {
+                Some("-" | "/dev/stdout" | "/dev/fd/1") => Box::new(io::stdout()),
+                Some("/dev/stderr" | "/dev/fd/2") => Box::new(io::stderr()),
+                _ => Box::new(
+                    std::fs::File::options()
+                        .append(true)
+                        .open(&args.to)
+                        .map_err(stays)?,
+                ),
+            };
+            while let Some(data) = bytes.next().await? {
+                to.write_all(&data)?;
+            }
+            return Ok(to.flush()?);
+        }
+        (None, [(sandbox, _), ..]) if of_one => {
+            let paths = inside.iter().map(|(_, path)| path.clone()).collect();
+            get(
+                &sandboxes.channel(sandbox, Endpoint::Pack(paths)).await?,
+                args.to.clone(),
+            )
+            .await?
         }
         _ => {
-            return Err(Failure::usage(
-                "exactly one of the two paths must be in a sandbox, as NAME:PATH; nothing was copied",
-            )
-            .next("prismctl sandbox cp ./file box:file"));
+            return Err(Failure::usage("exactly one of the two sides must be in a sandbox, as NAME:PATH; nothing was copied").next("prismctl sandbox cp ./file box:file"));
         }
+    };
+    for path in &copied.left_out {
+        out.note(&format!("left out: {path}: a socket, pipe or device"));
     }
-    for skipped in &copied.skipped {
-        out.note(&format!(
-            "left out: {skipped}: neither a file nor a directory"
-        ));
+    for why in &copied.failed {
+        out.note(&format!("not copied: {why}"));
     }
     out.note(&format!(
         "{} copied, {}",
         human::plural(copied.files, "file"),
         human::size(copied.bytes)
     ));
-    Ok(())
+    match copied.failed.len() as u64 {
+        0 => Ok(()),
+        failed => Err(Failure::file(format!(
+            "{} could not be copied; the others are there",
+            human::plural(failed, "path")
+        ))),
+    }
 }
 
-/// A directory that exists takes the copy in under its own name.
-async fn target_there(files: &Files<'_>, from: &Path, to: String) -> Result<String, Failure> {
-    let is_dir = match files.stat(&to).await {
-        Ok(list) => list
-            .entries
-            .first()
-            .is_some_and(|e| e.kind == FileType::Dir),
-        Err(e) if e.reason() == Some(prism_types::Reason::NotFound) => false,
-        Err(e) => return Err(e.into()),
+/// Whether it is standard output, a pipe or a device, which takes a file's bytes and must not be replaced by it.
+fn is_stream(to: &Path) -> bool {
+    let standard = ["-", "/dev/stdout", "/dev/stderr", "/dev/fd"]
+        .iter()
+        .any(|name| to.starts_with(name));
+    standard
+        || to
+            .metadata()
+            .is_ok_and(|meta| !meta.is_file() && !meta.is_dir())
+}
+
+/// A source that is there; `.` and `..` by the name of their directory.
+fn source(from: &Path) -> Result<PathBuf, Failure> {
+    let unread = |e| {
+        Failure::file(format!(
+            "cannot read {}: {e}; nothing was copied",
+            from.display()
+        ))
     };
-    if !is_dir && !to.ends_with('/') {
-        return Ok(to);
+    if is_stream(from) {
+        return Err(Failure::usage(format!(
+            "{} is no file or directory; nothing was copied",
+            from.display()
+        ))
+        .next("feed it instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE'"));
     }
-    let name = fs::canonicalize(from)
-        .map_err(|e| here("read", from, &e))?
-        .file_name()
-        .map(|n| n.to_string_lossy().into_owned())
-        .unwrap_or_default();
-    Ok(format!("{}/{name}", to.trim_end_matches('/')))
+    let whole = from.canonicalize().map_err(unread)?;
+    let is_named =
+        from.file_name().is_some() || from.as_os_str().as_encoded_bytes().ends_with(b"/.");
+    Ok(if is_named { from.to_owned() } else { whole })
 }
 
-fn here(what: &str, path: &Path, e: &std::io::Error) -> Failure {
-    Failure::file(format!(
-        "cannot {what} {}: {e}; what was copied before stays",
-        path.display()
-    ))
+fn stays(e: io::Error) -> Failure {
+    Failure::file(format!("cannot copy: {e}; what was copied before stays"))
 }
 
-#[derive(Default)]
-struct Copied {
-    files: u64,
-    bytes: u64,
-    skipped: Vec<String>,
+/// Ends the work at Ctrl-C, so that the file that was on its way is removed.
+async fn unless_interrupted(
+    work: impl Future<Output = Result<(), ClientError>>,
+) -> Result<Result<(), ClientError>, Failure> {
+    tokio::select! {
+        done = work => Ok(done),
+        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::AnswerLost, "interrupted; what was copied before stays")),
+    }
 }
 
-impl Copied {
-    async fn put(&mut self, files: &Files<'_>, from: &Path, to: &str) -> Result<(), Failure> {
-        // What is named is followed when it is a link; what is found beneath it is not.
-        let meta = fs::metadata(from).map_err(|e| here("read", from, &e))?;
-        let mut todo = vec![(from.to_owned(), to.to_owned(), meta, 0)];
-        while let Some((from, to, meta, depth)) = todo.pop() {
-            if meta.is_file() {
-                let most = prism_api::BODY_MAX_LARGE as u64;
-                if meta.len() > most {
-                    let text = format!("{} has {}", from.display(), human::size(meta.len()));
-                    return Err(Failure::usage(format!("{text}; a file has at most {}", human::size(most)))
-                        .next("feed it instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE' < FILE"));
-                }
-                let data = fs::read(&from).map_err(|e| here("read", &from, &e))?;
-                self.files += 1;
-                self.bytes += data.len() as u64;
-                files
-                    .write(&to, data, meta.permissions().mode() & 0o777)
-                    .await?;
-            } else if meta.is_dir() && depth < DEPTH_MAX {
-                files.mkdir(&to).await?;
-                for entry in fs::read_dir(&from).map_err(|e| here("read", &from, &e))? {
-                    let entry = entry.map_err(|e| here("read", &from, &e))?;
-                    let Ok(name) = entry.file_name().into_string() else {
-                        self.skipped.push(entry.path().display().to_string());
-                        continue;
-                    };
-                    let meta = fs::symlink_metadata(entry.path())
-                        .map_err(|e| here("read", &entry.path(), &e))?;
-                    todo.push((entry.path(), format!("{to}/{name}"), meta, depth + 1));
-                }
-            } else {
-                self.skipped.push(from.display().to_string());
-            }
+async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<Copied, Failure> {
+    let (to, mut pieces) = mpsc::channel(AHEAD);
+    let packed = spawn_blocking(move || transfer::pack(&sources, Sending(to)));
+    let sent = unless_interrupted(async move {
+        let mut ready = Vec::new();
+        while pieces.recv_many(&mut ready, AHEAD).await > 0 {
+            channel
+                .write(std::mem::take(&mut ready).concat().into(), false)
+                .await?;
         }
         Ok(())
+    })
+    .await;
+    let (packed, unpacked) = (
+        packed.await.map_err(|e| stays(e.into()))?,
+        channel.close().await,
+    );
+    // Whoever gave up first knows why.
+    if let Err(e) = sent? {
+        return Err(unpacked.err().unwrap_or(e).into());
     }
+    let copied = packed.map_err(stays)?;
+    unpacked?;
+    Ok(copied)
+}
 
-    async fn get(&mut self, files: &Files<'_>, from: &str, to: &Path) -> Result<(), Failure> {
-        let list = files.stat(from).await?;
-        let entry = list.entries.into_iter().next().ok_or_else(|| {
-            Failure::defect(format!("the server found {from} but says nothing of it"))
-        })?;
-        let name = from
-            .trim_end_matches('/')
-            .rsplit('/')
-            .next()
-            .unwrap_or_default();
-        let to = if to.is_dir() && is_name(name) {
-            to.join(name)
-        } else {
-            to.to_owned()
-        };
-        let mut todo = vec![(from.trim_end_matches('/').to_owned(), to, entry, 0)];
-        while let Some((from, to, entry, depth)) = todo.pop() {
-            match entry.kind {
-                FileType::File => self.fetch(files, &from, &to, entry.mode).await?,
-                FileType::Dir if depth < DEPTH_MAX => {
-                    make_directory(&to)?;
-                    for child in files.list(&from).await?.entries {
-                        // The sandbox chooses these names: none may lead anywhere else.
-                        if is_name(&child.name) {
-                            todo.push((
-                                format!("{from}/{}", child.name),
-                                to.join(&child.name),
-                                child,
-                                depth + 1,
-                            ));
-                        } else {
-                            self.skipped.push(format!("{from}/{}", child.name));
-                        }
-                    }
-                }
-                FileType::Dir | FileType::Symlink | FileType::Other => self.skipped.push(from),
-            }
-        }
+async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
+    let (to, pieces) = mpsc::channel(AHEAD);
+    let target = Target {
+        path,
+        room: u64::MAX,
+        inherits_owner: false,
+    };
+    let unpacked =
+        spawn_blocking(move || transfer::unpack(Receiving(pieces, Bytes::new()), target));
+    let received = unless_interrupted(async move {
+        let mut bytes = channel.read().await?;
+        while let Some(piece) = bytes.next().await?
+            && to.send(piece).await.is_ok()
+        {}
         Ok(())
+    })
+    .await;
+    let (unpacked, packed) = (
+        unpacked.await.map_err(|e| stays(e.into()))?,
+        channel.close().await,
+    );
+    if unpacked
+        .as_ref()
+        .is_err_and(|e| e.kind() == io::ErrorKind::UnexpectedEof)
+    {
+        received?.and(packed)?;
+    }
+    unpacked.map_err(stays)
+}
+
+struct Sending(mpsc::Sender<Vec<u8>>);
+
+impl Write for Sending {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.0
+            .blocking_send(data.to_vec())
+            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(data.len())
     }
 
-    async fn fetch(
-        &mut self,
-        files: &Files<'_>,
-        from: &str,
-        to: &Path,
-        mode: u32,
-    ) -> Result<(), Failure> {
-        let mut bytes = files.read(from).await?;
-        // Never with set-user-id bits, and never through a link that stands in the way.
-        let mut file = fs::OpenOptions::new()
-            .create(true)
-            .truncate(true)
-            .write(true)
-            .mode(mode & 0o777)
-            .custom_flags(i32::try_from(rustix::fs::OFlags::NOFOLLOW.bits()).unwrap_or(0))
-            .open(to)
-            .map_err(|e| here("write", to, &e))?;
-        while let Some(data) = bytes.next().await? {
-            file.write_all(&data).map_err(|e| here("write", to, &e))?;
-            self.bytes += data.len() as u64;
-        }
-        self.files += 1;
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// Whether it is one plain file name.
-fn is_name(name: &str) -> bool {
-    !name.is_empty() && name != "." && name != ".." && !name.contains(['/', '\0'])
-}
+struct Receiving(mpsc::Receiver<Bytes>, Bytes);
 
-/// Makes a directory, or takes the one that is there; a link in its place is refused.
-fn make_directory(path: &Path) -> Result<(), Failure> {
-    match fs::DirBuilder::new().mode(0o755).create(path) {
-        Ok(()) => Ok(()),
-        Err(e) => match fs::symlink_metadata(path) {
-            Ok(meta) if meta.is_dir() => Ok(()),
-            _ => Err(here("make the directory", path, &e)),
-        },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_colon_says_where() {
-        for (text, there) in [
-            ("box:a/b", Some(("box", "a/b"))),
-            ("box:", Some(("box", "."))),
-            ("./box:a", None),
-            ("/tmp/x:y", None),
-            (":x", None),
-            ("plain", None),
-        ] {
-            let found = match place(text) {
-                Place::There(s, p) => Some((s, p)),
-                Place::Here(_) => None,
-            };
-            let wanted = there.map(|(s, p)| (s.to_owned(), p.to_owned()));
-            assert_eq!(found, wanted, "{text}");
+impl Read for Receiving {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_empty() {
+            self.1 = self.0.blocking_recv().unwrap_or_default();
         }
-    }
-
-    #[test]
-    fn names_from_a_sandbox_lead_nowhere_else() {
-        assert!(is_name("a") && is_name("..a"));
-        for bad in ["", ".", "..", "a/b", "../x", "a\0"] {
-            assert!(!is_name(bad), "{bad:?}");
-        }
+        (&mut self.1).reader().read(buffer)
     }
 }

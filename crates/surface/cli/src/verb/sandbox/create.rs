@@ -39,10 +39,13 @@ pub struct CreateArgs {
     /// Root file system: `host`, or a loaded image [default: host]
     #[arg(long)]
     image: Option<String>,
-    /// Start from this snapshot
+    /// Start from this snapshot, by id or name
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
-    /// Processor time, such as 500m
+    /// Most processes and threads [default: 256]
+    #[arg(long, value_name = "N")]
+    pids: Option<u32>,
+    /// Most processor time, such as 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
     /// Memory, such as 256Mi
@@ -51,12 +54,11 @@ pub struct CreateArgs {
     /// Disk for its files, such as 1Gi [default: at most 10Gi]
     #[arg(long)]
     disk: Option<Bytes>,
-    /// Remove it after this time, such as 30m [default: it lives until it is removed]
+    /// End it after this time, such as 30m [default: it lives until it is removed]
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     lifetime: Option<String>,
-    /// Environment of every command; may be repeated
-    #[arg(short, long = "env", value_name = "NAME=VALUE", value_parser = pair)]
-    env: Vec<(String, String)>,
+    #[command(flatten)]
+    env: super::env::EnvArgs,
     /// For finding it again; may be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = pair)]
     labels: Vec<(String, String)>,
@@ -84,14 +86,26 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
         .query("wait", wait)
         .json(&body)
         .patient(START_MAX);
-    let answer = server.ask(ask).await?;
-    let view: SandboxView = typed(&answer)?;
+    started(server.ask(ask).await?, wait, server, out).await
+}
+
+/// Prints a sandbox that was to start, and fails unless it runs or nobody waits for that.
+pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out: &Out) -> Done {
+    let mut view: SandboxView = typed(&answer)?;
+    let since = std::time::Instant::now();
+    while wait && view.status == SandboxState::Starting && since.elapsed() < START_MAX {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        answer = server
+            .ask(Ask::new(Op::SandboxGet).at(view.id.to_string()))
+            .await?;
+        view = typed(&answer)?;
+    }
     if out.format == Format::Table {
         out.print(&format!("{}\n", view.id))?;
     } else {
         out.doc(&answer, Table::fields)?;
     }
-    if view.status == SandboxState::Failed {
+    if view.status.is_final() {
         let why = view
             .message
             .unwrap_or_else(|| "the server does not say why".to_owned());
@@ -102,20 +116,20 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
             None => failure,
         });
     }
-    if !view.status.is_final() && view.status != SandboxState::Running && wait {
-        let id = view.id;
-        if let Some(why) = crate::verb::job::never(&id.to_string(), server).await {
-            let failure = Failure::defect(format!(
-                "sandbox {id} waits, and nothing was started: {why}"
-            ));
-            return Err(failure
-                .because(prism_types::Reason::NoPlacement, "")
-                .next(format!("give it up with: prismctl sandbox rm {id}")));
-        }
-        out.note(&format!(
-            "it is still {}; see why: prismctl explain {id}",
-            view.status
-        ));
+    if view.status != SandboxState::Running && wait {
+        let id = view.id.to_string();
+        let why = match crate::verb::job::never(&id, server).await {
+            Some(why) => why,
+            None => {
+                typed::<prism_api::ExplainView>(&server.ask(Ask::new(Op::Explain).at(&id)).await?)?
+                    .summary
+            }
+        };
+        return Err(Failure::defect(format!(
+            "sandbox {id} waits, and nothing was started: {why}"
+        ))
+        .because(prism_types::Reason::NoPlacement, "")
+        .next(format!("give it up with: prismctl sandbox rm {id}")));
     }
     Ok(Exit::Ok)
 }
@@ -146,15 +160,17 @@ fn body(args: CreateArgs, namespace: Option<&Name>) -> Result<Value, Failure> {
         image: args.image,
         snapshot: args.snapshot,
         resources: None,
-        pids: None,
-        env: map(args.env),
+        pids: args.pids,
+        env: map(args.env.read()?.into_iter().collect()),
         timeout: args.lifetime,
         labels: map(args.labels),
     };
     let flags = serde_json::to_value(flags).expect("wire types have only text keys");
     for (name, value) in flags.as_object().into_iter().flatten() {
-        if !value.is_null() {
-            body[name] = value.clone();
+        match (value, body.get_mut(name)) {
+            (Value::Null, _) => {}
+            (Value::Object(more), Some(Value::Object(of_file))) => of_file.extend(more.clone()),
+            _ => body[name] = value.clone(),
         }
     }
     // Nothing said of it would be an hour, and a `null` is not sent.

@@ -1,20 +1,17 @@
 //! `sandbox exec`: runs a command, streams its output, ends with its status.
 
-use std::io::{IsTerminal, Read, Write};
-use std::time::Duration;
+use std::io::{IsTerminal, Write};
+use std::path::Path;
 
-use bytes::Bytes;
 use clap::Args;
 use prism_api::{ExecBody, ExitView, Stream};
-use prism_client::{ClientError, ExecOutput};
-use prism_types::{Fault, Outcome};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use prism_client::{ExecOutput, ExecStream};
+use prism_types::Fault;
 
-use super::create::pair;
+use super::beside::Beside;
 use super::terminal::{Raw, size};
 use crate::exit::{Done, Exit, Failure};
-use crate::output::Out;
+use crate::output::{Format, Out, Table};
 use crate::server::Server;
 use crate::verb::token::duration_text;
 
@@ -38,9 +35,14 @@ pub struct ExecArgs {
     /// Give it a terminal
     #[arg(short = 't', long)]
     tty: bool,
-    /// Environment on top of the sandbox's; may be repeated
-    #[arg(short, long = "env", value_name = "NAME=VALUE", value_parser = pair)]
-    env: Vec<(String, String)>,
+    /// Only start it, and print its id for `attach`, `logs` and `kill`
+    #[arg(short, long)]
+    detach: bool,
+    /// Run it as this user of the sandbox, such as `user` [default: root]
+    #[arg(short, long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    #[command(flatten)]
+    env: super::env::EnvArgs,
     /// Working directory [default: /work]
     #[arg(short = 'w', long, value_name = "DIR")]
     cwd: Option<String>,
@@ -52,43 +54,85 @@ pub struct ExecArgs {
     command: Vec<String>,
 }
 
-/// Input that is read ahead of what the server has taken, in pieces of at most [`PIECE`].
-const AHEAD: usize = 4;
-const PIECE: usize = 32 << 10;
-/// How soon input is sent again that a slow command could not take.
-const FEED_AGAIN: Duration = Duration::from_millis(100);
-
 /// Runs it.
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
 pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
-    if args.tty && !(std::io::stdin().is_terminal() && out.terminal) {
+    needs_terminal(args.tty && !args.detach, out)?;
+    let mut env = environment(args.env.read()?, args.tty);
+    if !args.tty && !args.detach && streams_meet() {
+        env.entry(prism_types::STDERR_VARIABLE.to_owned())
+            .or_insert_with(|| "stdout".to_owned());
+    }
+    let body = ExecBody {
+        id: None,
+        argv: args.command,
+        env: Some(env).filter(|e| !e.is_empty()),
+        cwd: args.cwd.map(|dir| {
+            Path::new(prism_spec::TASK_DIR)
+                .join(dir)
+                .display()
+                .to_string()
+        }),
+        stdin: Some(args.stdin || args.tty),
+        tty: args.tty.then(size),
+        timeout: args.time_limit,
+        user: args.user,
+    };
+    let sandboxes = server.client().sandboxes();
+    if args.detach {
+        let view = sandboxes.exec(&args.sandbox, &body).await?;
+        if let Some(exit) = view
+            .exit
+            .as_ref()
+            .filter(|exit| exit.reason == Some(prism_types::Reason::StartFailed))
+        {
+            return over(exit, 0, &args.sandbox, out);
+        }
+        match out.format {
+            Format::Table => out.print(&format!("{}\n", view.id))?,
+            _ => out.doc(&serde_json::json!(view), Table::fields)?,
+        }
+        return Ok(Exit::Ok);
+    }
+    let stream = sandboxes.exec_stream(&args.sandbox, &body).await?;
+    let beside = Beside {
+        server,
+        sandbox: &args.sandbox,
+        exec: stream.id().to_owned(),
+        stdin: args.stdin || args.tty,
+        tty: args.tty,
+        owns: true,
+    };
+    follow(stream, &beside, out).await
+}
+
+pub(super) fn needs_terminal(tty: bool, out: &Out) -> Result<(), Failure> {
+    if tty && !(std::io::stdin().is_terminal() && out.terminal) {
         return Err(Failure::usage(
             "-t needs a terminal on standard input and output; nothing was started",
         )
         .next("leave out -t when input or output is a pipe or file"));
     }
-    let body = ExecBody {
-        id: None,
-        argv: args.command,
-        env: Some(environment(args.env, args.tty)).filter(|e| !e.is_empty()),
-        cwd: args.cwd,
-        stdin: Some(args.stdin || args.tty),
-        tty: args.tty.then(size),
-        timeout: args.time_limit,
-    };
-    let mut stream = server
-        .client()
-        .sandboxes()
-        .exec_stream(&args.sandbox, &body)
-        .await?;
-    let exec = stream.id().to_owned();
-    let raw = if args.tty { Some(Raw::enter()?) } else { None };
-    let beside = Beside {
-        server,
-        sandbox: &args.sandbox,
-        exec: &exec,
+    Ok(())
+}
+
+/// Whether our two outputs are one terminal, pipe or file. Then the command's are one too: only so is their order exact.
+fn streams_meet() -> bool {
+    let which =
+        |stat: rustix::io::Result<rustix::fs::Stat>| stat.ok().map(|s| (s.st_dev, s.st_ino));
+    let output = which(rustix::fs::fstat(std::io::stdout()));
+    output == which(rustix::fs::fstat(std::io::stderr()))
+        && output != which(rustix::fs::stat("/dev/null"))
+}
+
+/// Prints what a command prints, and ends as it does.
+pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Out) -> Done {
+    let raw = if beside.tty {
+        Some(Raw::enter()?)
+    } else {
+        None
     };
     let mut missed = Missed::default();
     let output = async {
@@ -101,7 +145,10 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
                     data,
                 } => {
                     missed.look(out, stream, (offset, data.len()));
-                    write(stream, &data)?;
+                    if let Err(unread) = write(stream, &data) {
+                        beside.hang_up().await;
+                        return Err(unread);
+                    }
                 }
                 ExecOutput::Exit(exit) => return Ok(exit),
             }
@@ -110,15 +157,15 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
             Fault::AnswerLost,
             "the command's output ended without saying how the command ended",
         )
-        .next(format!("prismctl sandbox logs {}", args.sandbox)))
+        .next(format!("prismctl sandbox logs {}", beside.sandbox)))
     };
     let ended = tokio::select! {
         ended = output => ended,
-        failure = beside.input(args.stdin || args.tty) => Err(failure),
-        failure = beside.signals(args.tty) => Err(failure),
+        failure = beside.input() => Err(failure),
+        failure = beside.signals() => Err(failure),
     };
     drop(raw);
-    over(&ended?, missed.bytes, &args.sandbox, out)
+    over(&ended?, missed.bytes, beside.sandbox, out)
 }
 
 /// How this ends, now that the command did.
@@ -138,7 +185,9 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
                 false => failure,
             });
         }
-        (Some(message), reason) if exit.code != Some(0) => out.note(&told(message, reason)),
+        (Some(message), reason) if exit.code != Some(0) || reason.is_some() => {
+            out.note(&told(message, reason))
+        }
         _ => {}
     }
     match (status(exit), missed) {
@@ -179,8 +228,7 @@ fn told(message: &str, reason: Option<prism_types::Reason>) -> String {
 }
 
 /// What was asked for; programs on a terminal are told which kind it is.
-fn environment(given: Vec<(String, String)>, tty: bool) -> prism_types::Labels {
-    let mut env: prism_types::Labels = given.into_iter().collect();
+fn environment(mut env: prism_types::Labels, tty: bool) -> prism_types::Labels {
     if tty && !env.contains_key("TERM") {
         let term = std::env::var("TERM").ok().filter(|t| !t.is_empty());
         env.insert("TERM".to_owned(), term.unwrap_or_else(|| "dumb".to_owned()));
@@ -215,119 +263,6 @@ fn status(exit: &ExitView) -> Exit {
     } else {
         Exit::Program(code)
     }
-}
-
-/// What goes on while the output comes. Each of these ends only with a failure.
-struct Beside<'a> {
-    server: &'a Server,
-    sandbox: &'a str,
-    exec: &'a str,
-}
-
-impl Beside<'_> {
-    /// Feeds our standard input.
-    async fn input(&self, wanted: bool) -> Failure {
-        if wanted {
-            let mut pieces = read_ahead();
-            loop {
-                let piece = pieces.recv().await;
-                let last = piece.is_none();
-                // A command that ended or closed its input takes no more; its exit tells the rest.
-                if self.feed(piece.unwrap_or_default(), last).await.is_err() || last {
-                    break;
-                }
-            }
-        }
-        std::future::pending().await
-    }
-
-    /// Sends a piece of input, for as long as it takes the command to read what it has already.
-    async fn feed(&self, piece: Bytes, last: bool) -> Result<(), ClientError> {
-        let sandboxes = self.server.client().sandboxes();
-        loop {
-            let piece = piece.clone();
-            match sandboxes
-                .exec_input(self.sandbox, self.exec, piece, last)
-                .await
-            {
-                Err(e) if e.is_retryable() && e.outcome() == Outcome::NotApplied => {
-                    tokio::time::sleep(FEED_AGAIN).await;
-                }
-                fed => return fed,
-            }
-        }
-    }
-
-    /// Passes on what the keyboard and the window say.
-    async fn signals(&self, tty: bool) -> Failure {
-        let deaf = |e: std::io::Error| {
-            Failure::failed(Fault::Output, format!("cannot receive signals: {e}"))
-        };
-        let kinds = (
-            signal(SignalKind::interrupt()),
-            signal(SignalKind::terminate()),
-            signal(SignalKind::window_change()),
-        );
-        let (mut interrupt, mut terminate, mut window) = match kinds {
-            (Ok(i), Ok(t), Ok(w)) => (i, t, w),
-            (Err(e), _, _) | (_, Err(e), _) | (_, _, Err(e)) => return deaf(e),
-        };
-        let mut asked = 0;
-        loop {
-            let name = tokio::select! {
-                _ = interrupt.recv() => "INT",
-                _ = terminate.recv() => "TERM",
-                _ = window.recv() => {
-                    if tty {
-                        // The next change tells again.
-                        let _ = self.server.client().sandboxes().exec_resize(self.sandbox, self.exec, size()).await;
-                    }
-                    continue;
-                }
-            };
-            asked += 1;
-            if asked > 1 {
-                return Failure::new(
-                    Exit::Interrupted,
-                    Fault::AnswerLost,
-                    "interrupted; the command may still run in the sandbox",
-                )
-                .next(format!("prismctl sandbox logs {} --follow", self.sandbox));
-            }
-            if let Err(e) = self
-                .server
-                .client()
-                .sandboxes()
-                .exec_signal(self.sandbox, self.exec, name)
-                .await
-            {
-                return e.into();
-            }
-        }
-    }
-}
-
-/// Standard input can only be read by blocking, so a thread of its own does; it ends with the process.
-fn read_ahead() -> mpsc::Receiver<Bytes> {
-    let (send, pieces) = mpsc::channel(AHEAD);
-    std::thread::spawn(move || {
-        let mut stdin = std::io::stdin().lock();
-        let mut piece = vec![0; PIECE];
-        loop {
-            match stdin.read(&mut piece) {
-                Ok(0) | Err(_) => return,
-                Ok(n) => {
-                    if send
-                        .blocking_send(Bytes::copy_from_slice(&piece[..n]))
-                        .is_err()
-                    {
-                        return;
-                    }
-                }
-            }
-        }
-    });
-    pieces
 }
 
 #[cfg(test)]

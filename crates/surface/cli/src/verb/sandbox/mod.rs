@@ -1,14 +1,19 @@
 //! `sandbox`: isolated Linuxes to run commands in and copy files to and from.
 
+mod beside;
 mod cp;
 mod create;
+mod env;
 mod exec;
+mod execs;
+mod forward;
+mod snapshot;
 mod terminal;
 
 pub use create::pair;
 
 use clap::Subcommand;
-use prism_api::{Op, SandboxView, SnapshotView, Stream};
+use prism_api::{Op, SandboxView, Stream, TimeoutBody};
 use prism_client::{Ask, LogsQuery};
 use prism_types::{SandboxState, TimeMs};
 use serde_json::Value;
@@ -50,15 +55,54 @@ pub enum SandboxCommand {
     },
     /// Run a command in a sandbox, and end as it ends
     Exec(exec::ExecArgs),
-    /// Copy a file or directory into or out of a sandbox
-    Cp(cp::CpArgs),
-    /// Save the file system of a sandbox, to start others from
-    Snapshot {
+    /// List the commands of a sandbox, oldest first
+    Execs {
         /// Id or name
         sandbox: String,
-        /// List what was saved before instead
-        #[arg(long)]
-        ls: bool,
+    },
+    /// Follow a command that was started before; Ctrl-C leaves it running
+    Attach {
+        #[command(flatten)]
+        which: execs::Which,
+        /// Give it our standard input, if it was started with -i
+        #[arg(short = 'i', long)]
+        stdin: bool,
+        /// Give it our terminal and all keys, if it was started with -t
+        #[arg(short = 't', long)]
+        tty: bool,
+    },
+    /// End a command with all that it started, or send it a signal
+    Kill {
+        #[command(flatten)]
+        which: execs::Which,
+        /// Only send this, such as HUP [default: TERM, and KILL 5s later]
+        #[arg(short, long)]
+        signal: Option<String>,
+    },
+    /// Copy files and directories into or out of a sandbox
+    Cp(cp::CpArgs),
+    /// Save the file system of a sandbox, to start others from
+    Snapshot(snapshot::SnapshotArgs),
+    /// Reach ports of a sandbox from here, or ours from there
+    Forward(forward::ForwardArgs),
+    /// End the programs of sandboxes, and keep their files
+    Stop {
+        /// Ids or names
+        #[arg(required = true)]
+        sandboxes: Vec<String>,
+    },
+    /// Start a sandbox again, with its files
+    Start {
+        /// Id or name
+        sandbox: String,
+    },
+    /// Give a sandbox another lifetime, counted from now
+    Extend {
+        /// Id or name
+        sandbox: String,
+        /// Such as 2h, or `forever`
+        #[arg(value_parser = lifetime)]
+        lifetime: String,
     },
     /// Print the output of a sandbox's last command, or of another
     Logs {
@@ -88,11 +132,20 @@ impl SandboxCommand {
         match self {
             Self::Create(_) => (None, true),
             Self::Ls { .. } | Self::Cp(_) => (None, false),
-            Self::Get { sandbox } | Self::Logs { sandbox, .. } => (Some(sandbox.clone()), false),
-            Self::Snapshot { sandbox, ls } => (Some(sandbox.clone()), !ls),
+            Self::Get { sandbox } | Self::Execs { sandbox } | Self::Logs { sandbox, .. } => {
+                (Some(sandbox.clone()), false)
+            }
+            Self::Snapshot(args) => (args.sandbox.clone(), !args.ls && args.sandbox.is_some()),
+            Self::Start { sandbox } | Self::Extend { sandbox, .. } => (Some(sandbox.clone()), true),
+            Self::Attach { which, .. } | Self::Kill { which, .. } => {
+                (Some(which.sandbox.clone()), false)
+            }
+            Self::Forward(args) => (Some(args.sandbox.clone()), false),
             Self::Exec(args) => (Some(args.sandbox.clone()), false),
             // Of several, the first ones are gone when a later one cannot be removed.
-            Self::Rm { sandboxes } => (sandboxes.first().cloned(), sandboxes.len() == 1),
+            Self::Rm { sandboxes } | Self::Stop { sandboxes } => {
+                (sandboxes.first().cloned(), sandboxes.len() == 1)
+            }
         }
     }
 }
@@ -107,7 +160,11 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
         SandboxCommand::Ls { list, all } => {
             let ask = list
                 .narrow(Ask::new(Op::SandboxList))
-                .maybe("all", all.then_some(true));
+                .maybe("all", all.then_some(true))
+                .maybe(
+                    "kept",
+                    (out.format == crate::output::Format::Table).then_some(true),
+                );
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         SandboxCommand::Get { sandbox } => {
@@ -117,33 +174,32 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
         }
         SandboxCommand::Exec(args) => return exec::run(args, server, out).await,
         SandboxCommand::Cp(args) => cp::run(&args, server, out).await?,
-        SandboxCommand::Snapshot { sandbox, ls } => snapshot(&sandbox, ls, server, out).await?,
+        SandboxCommand::Snapshot(args) => snapshot::run(args, server, out).await?,
+        SandboxCommand::Forward(args) => forward::run(&args, server, out).await?,
+        SandboxCommand::Execs { sandbox } => execs::list(&sandbox, server, out).await?,
+        SandboxCommand::Attach { which, stdin, tty } => {
+            return execs::attach(&which, (stdin, tty), server, out).await;
+        }
+        SandboxCommand::Kill { which, signal } => {
+            execs::kill(&which, signal.as_deref(), server, out).await?
+        }
+        SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
+        SandboxCommand::Start { sandbox } => {
+            let ask = Ask::new(Op::SandboxStart)
+                .at(sandbox)
+                .patient(create::START_MAX);
+            return create::started(server.ask(ask).await?, true, server, out).await;
+        }
+        SandboxCommand::Extend { sandbox, lifetime } => {
+            extend(&sandbox, lifetime, server, out).await?
+        }
         SandboxCommand::Logs {
             sandbox,
             exec,
             stderr,
             follow,
         } => {
-            let stream = if stderr {
-                Stream::Stderr
-            } else {
-                Stream::Stdout
-            };
-            let mut query = LogsQuery {
-                stream: Some(stream),
-                offset: Some(0),
-                follow,
-                ..LogsQuery::default()
-            };
-            let copied = copy(out, &mut query, async |q| {
-                Ok(server
-                    .client()
-                    .sandboxes()
-                    .logs(&sandbox, exec.as_deref(), q)
-                    .await?)
-            })
-            .await?;
-            return Ok(copied.exit());
+            return logs(&sandbox, exec.as_deref(), (stderr, follow), server, out).await;
         }
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| {
@@ -157,46 +213,88 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
     Ok(Exit::Ok)
 }
 
-async fn snapshot(sandbox: &str, ls: bool, server: &Server, out: &Out) -> Result<(), Failure> {
-    if ls {
-        let ask = Ask::new(Op::SnapshotList).at(sandbox);
-        let watch = crate::listing::WatchArgs { watch: false };
-        return show(server, out, ask, 1_000_000, watch, |items| {
-            Ok(snapshots(&typed_all(items)?))
-        })
-        .await;
-    }
-    let ask = Ask::new(Op::SnapshotCreate)
-        .at(sandbox)
-        .patient(create::START_MAX);
-    let answer = server.ask(ask).await?;
-    let saved: SnapshotView = typed(&answer)?;
-    out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
-    out.note(&format!(
-        "start another from it with `prismctl sandbox create --snapshot {}`",
-        saved.id
-    ));
+async fn logs(
+    sandbox: &str,
+    exec: Option<&str>,
+    (stderr, follow): (bool, bool),
+    server: &Server,
+    out: &Out,
+) -> Done {
+    let stream = if stderr {
+        Stream::Stderr
+    } else {
+        Stream::Stdout
+    };
+    let mut query = LogsQuery {
+        stream: Some(stream),
+        offset: Some(0),
+        follow,
+        ..LogsQuery::default()
+    };
+    let copied = copy(out, &mut query, async |q| {
+        Ok(server.client().sandboxes().logs(sandbox, exec, q).await?)
+    })
+    .await?;
+    Ok(copied.exit())
+}
+
+/// Gives it another end, and says which.
+async fn extend(
+    sandbox: &str,
+    lifetime: String,
+    server: &Server,
+    out: &Out,
+) -> Result<(), Failure> {
+    let timeout = prism_types::parse_duration(&lifetime)
+        .is_ok_and(|time| time.0 > 0)
+        .then_some(lifetime);
+    let answer = server
+        .ask(
+            Ask::new(Op::SandboxTimeout)
+                .at(sandbox)
+                .json(&TimeoutBody { timeout }),
+        )
+        .await?;
+    let view: SandboxView = typed(&answer)?;
+    out.doc(&answer, || fields(&view, now()))?;
     Ok(())
 }
 
-fn snapshots(all: &[SnapshotView]) -> Table {
-    let mut t = Table::new([
-        ("id", Column::Whole),
-        ("sandbox", Column::Cut),
-        ("size", Column::Right),
-        ("files", Column::Right),
-        ("created", Column::Whole),
-    ]);
-    for s in all {
-        t.row([
-            s.id.clone(),
-            s.sandbox.to_string(),
-            human::size(s.bytes),
-            human::count(s.files),
-            human::moment(s.created),
-        ]);
+fn lifetime(text: &str) -> Result<String, String> {
+    match text {
+        "0" | "forever" => Ok("0".to_owned()),
+        time => super::token::duration_text(time),
     }
-    t
+}
+
+async fn stop(sandboxes: &[String], server: &Server, out: &Out) -> Result<(), Failure> {
+    let stop = async |sandbox: &str| {
+        let view: SandboxView = typed(
+            &server
+                .ask(
+                    Ask::new(Op::SandboxStop)
+                        .at(sandbox)
+                        .patient(create::START_MAX),
+                )
+                .await?,
+        )?;
+        out.note(&format!(
+            "sandbox {sandbox} is {}; its files are kept {}",
+            view.status,
+            kept(&view)
+        ));
+        Ok(())
+    };
+    several::each(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
+}
+
+fn kept(sandbox: &SandboxView) -> String {
+    format!(
+        "until {}",
+        sandbox
+            .kept_until
+            .map_or("it is removed".to_owned(), human::moment)
+    )
 }
 
 fn listing(items: &[Value]) -> Result<Table, Failure> {
@@ -218,7 +316,9 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             s.image,
             s.node.unwrap_or_default(),
             human::age(s.created, now),
-            s.expires.map_or(String::new(), |at| human::age(now, at)),
+            s.kept_until
+                .or(s.expires)
+                .map_or(String::new(), |at| human::age(now, at)),
         ]);
     }
     Ok(t)
@@ -238,6 +338,9 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         .filter(|_| s.status != SandboxState::Running)
     {
         t.row(["why", message]);
+    }
+    if s.kept.is_some() {
+        t.row(["files", &format!("kept {}", kept(s))]);
     }
     t.row(["image", &s.image]);
     if let Some(snapshot) = &s.snapshot {

@@ -1,0 +1,143 @@
+//! The far end of a channel. It shares the sandbox's files, network and users, but not its processes: nothing in there can see it.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use prism_runtime::RuntimeError;
+use prism_sys::process::{self, SingleThread};
+use prism_sys::{creds, filter, stdio};
+use prism_types::Endpoint;
+
+use super::Order;
+use crate::transfer::{self, Steady, Target, about};
+use crate::{procfs, seccomp, supervisor, wire};
+
+/// It is outside of the sandbox's limits, and an archive may claim names of any length.
+const MEMORY_MAX: u64 = 1 << 30;
+
+/// The node's socket, and what is left to do once it has that.
+type Ready = (OwnedFd, Box<dyn FnOnce() -> io::Result<()>>);
+
+/// The life of an agent; its standard input is a socket to the node.
+pub(crate) fn serve() -> ! {
+    let life = || {
+        let mut node = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        let order: Order = wire::read_frame(&mut node)?;
+        let room =
+            enter(&order).map_err(|e| io::Error::other(format!("cannot enter the sandbox: {e}")));
+        let (socket, rest) = match room.and_then(|room| open(order.to, room)) {
+            Ok(ready) => ready,
+            Err(e) => return tell(&mut node, Err(e)),
+        };
+        tell(&mut node, Ok(()))?;
+        stdio::send_fd(node.as_fd(), socket.as_fd())?;
+        drop(socket);
+        tell(&mut node, rest())
+    };
+    process::exit(i32::from(life().is_err()))
+}
+
+fn tell(node: &mut UnixStream, outcome: io::Result<()>) -> io::Result<()> {
+    let outcome = outcome.map_err(|e| match e.kind() {
+        io::ErrorKind::NotFound => RuntimeError::NotFound(e.to_string()),
+        _ => RuntimeError::Invalid(e.to_string()),
+    });
+    node.write_all(&wire::frame(&outcome, Vec::new())?)
+}
+
+/// Becomes root of the sandbox, and nothing more. Answers how many bytes it may write there.
+fn enter(order: &Order) -> io::Result<u64> {
+    let proof = SingleThread::prove()?;
+    let init = process::pidfd(order.init)?;
+    // The sandbox's mounts and network belong to the users of its supervisor.
+    let supervisor = procfs::family(order.init)
+        .ok_or(io::ErrorKind::NotFound)?
+        .parent;
+    let users = format!("/proc/{supervisor}/ns/user");
+    if fs::read_link(&users)? != fs::read_link("/proc/self/ns/user")? {
+        process::join(proof, File::open(users)?.as_fd(), libc::CLONE_NEWUSER)?;
+    }
+    let room = match order.to {
+        Endpoint::Unpack(_) => supervisor::room_in(&order.disk.0, order.disk.1),
+        _ => 0,
+    };
+    creds::limit(creds::Resource::Data, MEMORY_MAX)?;
+    process::set_dumpable(false);
+    process::join(proof, init.as_fd(), libc::CLONE_NEWNS | libc::CLONE_NEWNET)?;
+    process::join(proof, init.as_fd(), libc::CLONE_NEWUSER)?;
+    creds::become_root_inside(false)?;
+    process::set_dumpable(false);
+    creds::keep_capabilities(creds::OVER_OWN_USERS)?;
+    creds::no_new_privs()?;
+    creds::umask(0o022);
+    filter::load(&seccomp::program())?;
+    Ok(room)
+}
+
+fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
+    match to {
+        Endpoint::Connect(port) => Ok((connect(port)?.into(), Box::new(|| Ok(())))),
+        Endpoint::Listen(port) => match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            Ok(listener) => Ok((listener.into(), Box::new(|| Ok(())))),
+            Err(e) => Err(io::Error::other(format!(
+                "cannot listen on port {port} in the sandbox: {e}"
+            ))),
+        },
+        Endpoint::File(path, offset) => {
+            let path = PathBuf::from(path);
+            let mut file = Steady::open(&path, offset).map_err(|e| about(&path, e))?;
+            through(move |node| {
+                let mut node = BufWriter::with_capacity(256 << 10, node);
+                io::copy(&mut file, &mut node)?;
+                node.flush()?;
+                file.check().map_err(|e| about(&path, e))
+            })
+        }
+        Endpoint::Pack(paths) => {
+            let found: io::Result<Vec<_>> =
+                paths.iter().map(|path| transfer::expand(path)).collect();
+            let found = found?.concat();
+            through(
+                move |node| match transfer::pack(&found, node)?.failed.pop() {
+                    Some(why) => Err(io::Error::other(why)),
+                    None => Ok(()),
+                },
+            )
+        }
+        Endpoint::Unpack(path) => through(move |mut node| {
+            let path = fs::canonicalize(&path).unwrap_or_else(|_| Path::new(&path).to_owned());
+            transfer::unpack(
+                &node,
+                Target {
+                    path,
+                    room,
+                    inherits_owner: true,
+                },
+            )?;
+            // Archives are padded behind their end.
+            io::copy(&mut node, &mut io::sink()).map(drop)
+        }),
+    }
+}
+
+fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Result<Ready> {
+    let (theirs, ours) = UnixStream::pair()?;
+    Ok((theirs.into(), Box::new(|| work(ours))))
+}
+
+/// Servers take `localhost` for either of two addresses.
+fn connect(port: u16) -> io::Result<TcpStream> {
+    let at = |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), Duration::from_secs(20));
+    at(Ipv4Addr::LOCALHOST.into())
+        .or_else(|first| at(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))
+        .map_err(|e| {
+            io::Error::other(format!(
+                "nothing answers on port {port} in the sandbox: {e}"
+            ))
+        })
+}

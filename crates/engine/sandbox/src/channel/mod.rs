@@ -1,0 +1,104 @@
+//! Channels: streams of bytes between the node and a running sandbox. Each is opened by a short-lived process of this program that has
+//! entered the sandbox and has no more rights than its root ([`agent`]), so a path means what it means in there.
+
+mod agent;
+
+use std::io::{self, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use prism_runtime::{Opened, RuntimeError};
+use prism_types::Endpoint;
+use serde::{Deserialize, Serialize};
+
+use crate::supervisor::COMMAND;
+use crate::wire;
+pub(crate) use agent::serve;
+
+/// Follows the supervisor's word on the command line.
+pub(crate) const WORD: &str = "--channel";
+
+/// How long an agent may take to answer, and to tidy up once its socket is closed.
+const ANSWER_WAIT: Duration = Duration::from_secs(60);
+const END_WAIT: Duration = Duration::from_secs(1);
+
+/// What an agent is told. It answers with a result and the socket, and with another result when it is done.
+#[derive(Debug, Serialize, Deserialize)]
+struct Order {
+    /// The sandbox's first process.
+    init: u32,
+    to: Endpoint,
+    /// Its scratch directory, and the limit of that.
+    disk: (PathBuf, u64),
+}
+
+struct Agent {
+    process: Child,
+    control: UnixStream,
+}
+
+impl Agent {
+    fn start(order: &Order) -> io::Result<Self> {
+        let (control, theirs) = UnixStream::pair()?;
+        control.set_read_timeout(Some(ANSWER_WAIT))?;
+        let process = Command::new("/proc/self/exe")
+            .args([COMMAND, WORD])
+            .env_clear()
+            .stdin(OwnedFd::from(theirs))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let mut agent = Self { process, control };
+        agent.control.write_all(&wire::frame(order, Vec::new())?)?;
+        Ok(agent)
+    }
+
+    fn answer(&mut self) -> Result<(), RuntimeError> {
+        wire::read_frame(&mut self.control).map_err(failed)?
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        let _ = self.control.set_read_timeout(Some(END_WAIT));
+        let _ = io::copy(&mut self.control, &mut io::sink());
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn failed(e: io::Error) -> RuntimeError {
+    RuntimeError::Unavailable(format!("the process that reaches into the sandbox: {e}"))
+}
+
+/// Opens a channel into the sandbox whose root is `/proc/<pid>/root`. Blocking.
+///
+/// # Errors
+/// As [`prism_runtime::HostFiles::open`].
+pub fn open_channel(
+    root: &Path,
+    to: Endpoint,
+    disk: (PathBuf, u64),
+) -> Result<Opened, RuntimeError> {
+    let init = root
+        .parent()
+        .and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
+    let init = init.ok_or_else(|| failed(io::ErrorKind::InvalidInput.into()))?;
+    let stays = !matches!(to, Endpoint::Connect(_) | Endpoint::Listen(_));
+    let mut agent = Agent::start(&Order { init, to, disk }).map_err(failed)?;
+    agent.answer()?;
+    // Waits for it, which taking it does not.
+    rustix::net::recv(&agent.control, &mut [0], rustix::net::RecvFlags::PEEK)
+        .map_err(|e| failed(e.into()))?;
+    let socket = prism_sys::stdio::receive_fd(agent.control.as_fd()).map_err(failed)?;
+    let socket = socket.ok_or_else(|| failed(io::ErrorKind::UnexpectedEof.into()))?;
+    rustix::io::ioctl_fionbio(&socket, true).map_err(|e| failed(e.into()))?;
+    let agent = stays.then_some(agent);
+    Ok(Opened {
+        socket,
+        outcome: Box::new(|| agent.map_or(Ok(()), |mut agent| agent.answer())),
+    })
+}

@@ -1,0 +1,142 @@
+//! Commands of another user than the sandbox's root, and the `sudo` that leads back.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, IsTerminal, Read};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown};
+use std::path::Path;
+
+use prism_runtime::{Program, TOOLS};
+use prism_sys::process;
+use prism_types::split_user;
+use rustix::thread::{self, CapabilitySet, CapabilitySets, Gid, Uid};
+
+use super::program::DEFAULT_DIRECTORY;
+use super::{Named, Step};
+
+/// Puts Prism's own programs into a root. The real `sudo` cannot work where nothing is set-user-id.
+pub fn add_tools(root: &Path) -> io::Result<()> {
+    let dir = root.join(TOOLS.trim_start_matches('/'));
+    fs::create_dir_all(&dir)?;
+    let sudo = dir.join("sudo");
+    io::Write::write_all(&mut File::create_new(&sudo)?, include_bytes!("sudo.sh"))?;
+    sudo.ancestors()
+        .take(3)
+        .try_for_each(|at| fs::set_permissions(at, Permissions::from_mode(0o755)))
+}
+
+/// A user of a sandbox.
+#[derive(Debug)]
+pub struct User {
+    uid: u32,
+    gid: u32,
+    groups: Vec<Gid>,
+}
+
+/// Whose a command is, unless it is root's, and the command with that user's name and home. Called inside, as root.
+pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
+    let (who, argv) = split_user(&asked.argv);
+    let mut program = Program {
+        argv: argv.to_vec(),
+        ..asked.clone()
+    };
+    let Some(who) = who else {
+        return Ok((None, program));
+    };
+    let (name, group) = who
+        .split_once(':')
+        .map_or((who, None), |(name, group)| (name, Some(group)));
+    let (users, groups) = (table("/etc/passwd", 7), table("/etc/group", 4));
+    let account = users.iter().find(|row| row[0] == name || row[2] == name);
+    let uid = number(account.map_or(name, |row| &row[2]), "user")?;
+    let group = group.or(account.map(|row| row[3].as_str())).unwrap_or(name);
+    let gid = number(
+        groups
+            .iter()
+            .find(|row| row[0] == group)
+            .map_or(group, |row| &row[2]),
+        "group",
+    )?;
+    let (name, home) = account.map_or((name, "/tmp"), |row| (&row[0], &row[5]));
+    let others = groups
+        .iter()
+        .filter(|row| row[3].split(',').any(|member| member == name));
+    let others = others.filter_map(|row| number(&row[2], "group").ok());
+    let user = User {
+        uid,
+        gid,
+        groups: others.chain([gid]).map(Gid::from_raw).collect(),
+    };
+    for (variable, value) in [("HOME", home), ("USER", name), ("LOGNAME", name)] {
+        if !program.env.iter().any(|(set, _)| set == variable) {
+            program.env.push((variable.to_owned(), value.to_owned()));
+        }
+    }
+    if (uid, gid) == (0, 0) {
+        return Ok((None, program));
+    }
+    user.make_room(home);
+    Ok((Some(user), program))
+}
+
+/// The rows of a file that the sandbox may have made anything of.
+fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
+    let mut bytes = Vec::new();
+    let file = File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY)
+        .open(path);
+    let _has_none = file.and_then(|file| file.take(256 << 10).read_to_end(&mut bytes));
+    let text = String::from_utf8_lossy(&bytes);
+    let rows = text
+        .lines()
+        .map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
+    rows.filter(|row| row.len() == columns).collect()
+}
+
+fn number(text: &str, what: &str) -> Step<u32> {
+    text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535"))
+}
+
+impl User {
+    /// A home, and a working directory to write in unless somebody has set its owner or mode. The command says what it then lacks.
+    fn make_room(&self, home: &str) {
+        if home.starts_with("/home/") && fs::create_dir(home).is_ok() {
+            let _ = fs::set_permissions(home, Permissions::from_mode(0o755));
+            let _ = chown(home, Some(self.uid), Some(self.gid));
+        }
+        if fs::metadata(DEFAULT_DIRECTORY).is_ok_and(|m| m.uid() == 0 && m.mode() & 0o7777 == 0o755)
+        {
+            let _ = fs::set_permissions(DEFAULT_DIRECTORY, Permissions::from_mode(0o777));
+            let _ = chown(DEFAULT_DIRECTORY, Some(self.uid), Some(self.gid));
+        }
+    }
+
+    /// Becomes it, and keeps of root's powers only that to change ids.
+    pub fn take(&self) -> Step<()> {
+        let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
+        let input = rustix::stdio::stdin();
+        if input.is_terminal() {
+            let _ = fchown(input, Some(self.uid), None);
+        }
+        thread::set_keep_capabilities(true)
+            .and_then(|()| thread::set_thread_groups(&self.groups))
+            .and_then(|()| thread::set_thread_res_gid(gid, gid, gid))
+            .and_then(|()| thread::set_thread_res_uid(uid, uid, uid))
+            .step("sandboxes of this server have no user but root (prismctl doctor says how to get more)")?;
+        process::set_dumpable(false);
+        let ids = CapabilitySet::SETUID | CapabilitySet::SETGID;
+        thread::set_capabilities(
+            None,
+            CapabilitySets {
+                effective: ids,
+                permitted: ids,
+                inheritable: ids,
+            },
+        )
+        .and_then(|()| {
+            ids.iter()
+                .try_for_each(|one| thread::configure_capability_in_ambient_set(one, true))
+        })
+        .step("keep the way back to root")
+    }
+}

@@ -1,0 +1,133 @@
+//! A sandbox above its disk limit lives on, and its writes fail until something is removed.
+//!
+//! No quota of the kernel is there on every file system and for every account, so this takes the soft limit on file sizes of all its
+//! processes to zero. A program can raise that again: a sandbox that goes on growing is ended, and keeps its files.
+
+use std::time::Duration;
+
+use prism_types::{ExitStatus, RunReport, StopCause};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+
+use super::disk::Account;
+use super::limits::size;
+use super::run::{Kind, Run};
+use super::state::Supervisor;
+use crate::child::Each;
+
+/// Bytes and files up to which a sandbox is counted.
+pub(super) const COUNTED: (u64, u64) = (u64::MAX, 2 << 20);
+
+/// Between two counts of a full one in which a command may be making room.
+pub(super) const AGAIN: Duration = Duration::from_millis(100);
+
+/// Bytes and files by which a full one may still grow: folders and empty files are not refused.
+const SLACK: (u64, u64) = (64 << 20, 100_000);
+
+/// How far it is with a full one.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Full {
+    /// Writes were still going on while it was counted.
+    Found,
+    /// It had so many bytes and files when nothing could be written any more.
+    At(u64, u64),
+    /// It has room again; what was forked while the others were told is still to be.
+    Freed,
+}
+
+impl Supervisor {
+    fn account_of(&mut self, sandbox: usize) -> Option<&mut Account> {
+        self.run(sandbox)
+            .filter(|run| run.kind == Kind::Sandbox)?
+            .account
+            .as_mut()
+    }
+
+    /// Refuses the writes of a run that was found above its limit; false if that does not help.
+    pub(super) fn refuse_writes(&mut self, index: usize, (bytes, files): (u64, u64)) -> bool {
+        let Some(account) = self.account_of(index).filter(|_| files <= COUNTED.1) else {
+            return false;
+        };
+        account.full = Some(match account.full {
+            None | Some(Full::Freed) => Full::Found,
+            Some(Full::Found) => Full::At(bytes, files),
+            Some(Full::At(b, f)) if bytes > b + SLACK.0 || files > f + SLACK.1 => return false,
+            Some(at) => at,
+        });
+        self.limit_files(index);
+        true
+    }
+
+    /// A run was found within its limit.
+    pub(super) fn allow_writes(&mut self, index: usize) {
+        if let Some(account) = self.account_of(index)
+            && let Some(was) = account.full
+        {
+            account.full = (!matches!(was, Full::Freed)).then_some(Full::Freed);
+            self.limit_files(index);
+        }
+    }
+
+    /// The command before may have made room, which the next one must not have to wait for.
+    pub(super) fn look_for_room(&mut self, sandbox: usize) {
+        if self
+            .account_of(sandbox)
+            .is_some_and(|a| is_full(a) && a.has_room() == Some(true))
+        {
+            self.allow_writes(sandbox);
+        }
+    }
+
+    fn limit_files(&self, index: usize) {
+        let Some(sandbox) = &self.runs[index] else {
+            return;
+        };
+        let (soft, hard) = limits_in(sandbox).file_sizes();
+        let hard = getrlimit(Resource::Fsize)
+            .maximum
+            .map_or(hard, |ours| ours.min(hard));
+        let limit = Rlimit {
+            current: Some(soft.min(hard)),
+            maximum: Some(hard),
+        };
+        for pid in self
+            .all_in(index)
+            .into_iter()
+            .filter_map(|pid| Pid::from_raw(pid.cast_signed()))
+        {
+            let _ended_meanwhile = prlimit(Some(pid), Resource::Fsize, limit);
+        }
+    }
+
+    /// Programs only say "File too large".
+    pub(super) fn name_full_disk(&self, command: &Run, report: &mut RunReport) {
+        let Kind::Exec(sandbox) = command.kind else {
+            return;
+        };
+        let Some(account) = self.runs[sandbox].as_ref().and_then(|s| s.account.as_ref()) else {
+            return;
+        };
+        let failed = report.cause == StopCause::None && report.exit != ExitStatus::Code(0);
+        if failed && account.has_room().map_or(is_full(account), |room| !room) {
+            report.cause = StopCause::DiskExceeded;
+            report.detail = format!(
+                "the sandbox's disk is full (limit {} or {} files): writes fail until files are removed",
+                size(account.bytes()),
+                super::files(account.bytes())
+            );
+        }
+    }
+}
+
+fn is_full(account: &Account) -> bool {
+    matches!(account.full, Some(Full::Found | Full::At(..)))
+}
+
+/// The limits of each process in a sandbox, as its disk is now.
+pub(super) fn limits_in(sandbox: &Run) -> Each {
+    let each = Each::of(&sandbox.limits);
+    match &sandbox.account {
+        Some(account) if is_full(account) => each.with_files_of(account.bytes()).writing(0),
+        Some(account) => each.with_files_of(account.bytes()).writing(account.bytes()),
+        None => each,
+    }
+}

@@ -1,0 +1,103 @@
+//! Whom a signal for a command or a sandbox reaches. Each command is a session of its own, as if it had a terminal window to itself.
+
+use std::collections::BTreeSet;
+
+use prism_sys::process;
+
+use super::run::{Kind, Run};
+use super::state::Supervisor;
+use crate::procfs;
+
+impl Supervisor {
+    /// A command and all that it started, parents first. A daemon that has left both its session and its parent is not among them.
+    pub(super) fn started_by(&self, command: &Run) -> Vec<u32> {
+        let (Kind::Exec(sandbox), 1..) = (command.kind, command.pid) else {
+            return Vec::new();
+        };
+        let mut roots = self.runs[sandbox]
+            .as_ref()
+            .map_or_else(Vec::new, |s| procfs::children(s.pid));
+        let is_its = |session| session == command.pid || command.sessions.contains(&session);
+        roots.retain(|orphan| procfs::family(*orphan).is_some_and(|f| is_its(f.session)));
+        if command.over.is_none() {
+            roots.insert(0, command.pid);
+        }
+        roots.into_iter().flat_map(with_descendants).collect()
+    }
+
+    /// Every process of a sandbox but its first.
+    pub(super) fn all_in(&self, sandbox: usize) -> Vec<u32> {
+        let Some(run) = self.runs[sandbox].as_ref().filter(|run| run.pid != 0) else {
+            return Vec::new();
+        };
+        let commands = self
+            .inner(sandbox)
+            .take(run.inner)
+            .filter_map(|i| self.runs[i].as_ref());
+        let live = commands.filter(|c| c.pid != 0 && c.over.is_none());
+        live.flat_map(|c| with_descendants(c.pid))
+            .chain(procfs::descendants(run.pid))
+            .collect()
+    }
+
+    /// Keys reach the group in front, an end reaches all, and other signals are the program's own business.
+    pub(super) fn signal_command(&mut self, index: usize, signal: i32) {
+        let Some(command) = self.runs[index].as_ref().filter(|run| run.pid != 0) else {
+            return;
+        };
+        let hangs_up = signal == libc::SIGHUP && command.terminal.is_some();
+        if hangs_up
+            || matches!(
+                signal,
+                libc::SIGTERM | libc::SIGKILL | libc::SIGSTOP | libc::SIGCONT
+            )
+        {
+            let mut all = self.started_by(command);
+            let session = |pid: &u32| procfs::family(*pid).map(|f| f.session);
+            all.retain(|pid| !hangs_up || session(pid) == Some(command.pid));
+            let sessions: BTreeSet<u32> = all.iter().filter_map(session).collect();
+            send(&all, signal);
+            if signal == libc::SIGKILL {
+                // Also what was forked while they were listed.
+                let _ = process::kill(-command.pid.cast_signed(), signal);
+            }
+            if let Some(command) = self.run(index) {
+                command.sessions = sessions;
+                command.saves |= matches!(signal, libc::SIGTERM | libc::SIGKILL);
+            }
+        } else if command.over.is_none() {
+            let front = procfs::family(command.pid).and_then(|f| f.foreground);
+            let whom = match signal {
+                libc::SIGINT | libc::SIGQUIT | libc::SIGTSTP => {
+                    -front.unwrap_or(command.pid).cast_signed()
+                }
+                _ => command.pid.cast_signed(),
+            };
+            let _ = process::kill(whom, signal);
+        }
+    }
+
+    /// Asks all in a sandbox to end.
+    pub(super) fn terminate_sandbox(&mut self, index: usize) {
+        send(&self.all_in(index), libc::SIGTERM);
+        let Some((count, cause)) = self.run(index).map(|run| (run.inner, run.ending)) else {
+            return;
+        };
+        for command in self.inner(index).take(count).collect::<Vec<_>>() {
+            if let Some(command) = self.run(command) {
+                command.ending = command.ending.or(cause);
+                command.saves = true;
+            }
+        }
+    }
+}
+
+fn with_descendants(pid: u32) -> impl Iterator<Item = u32> {
+    std::iter::once(pid).chain(procfs::descendants(pid))
+}
+
+fn send(pids: &[u32], signal: i32) {
+    for pid in pids {
+        let _ended_meanwhile = process::kill(pid.cast_signed(), signal);
+    }
+}

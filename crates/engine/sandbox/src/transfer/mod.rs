@@ -1,0 +1,45 @@
+//! Files and folders as one tar stream, into a sandbox and out of it. The same code packs and unpacks on both sides.
+//!
+//! What the sender has to say travels in the stream as comments of global pax headers, which other readers of tar pass over.
+
+mod pack;
+mod patterns;
+mod place;
+mod steady;
+mod unpack;
+
+use std::io;
+use std::path::Path;
+
+pub use pack::pack;
+pub(crate) use patterns::expand;
+pub(crate) use steady::Steady;
+pub use unpack::{Target, unpack};
+
+/// Comment: more than one thing follows, so the target is a folder.
+const SEVERAL: &str = "several";
+/// Comment: what cannot be copied by its nature.
+const LEFT_OUT: &str = "left out: ";
+/// Comment: what could not be read.
+const FAILED: &str = "failed: ";
+/// Comment: the file just before is not whole, and must not be kept.
+const TORN: &str = "torn: ";
+
+/// What a copy came to.
+#[derive(Debug, Default)]
+pub struct Copied {
+    /// Files and links.
+    pub files: u64,
+    /// Bytes in them.
+    pub bytes: u64,
+    /// Sockets, pipes and devices.
+    pub left_out: Vec<String>,
+    /// What should have been copied and was not, each with its cause.
+    pub failed: Vec<String>,
+}
+
+/// The error with the path that it is about.
+pub(crate) fn about(path: &Path, e: impl Into<io::Error>) -> io::Error {
+    let e = e.into();
+    io::Error::new(e.kind(), format!("{}: {e}", path.display()))
+}

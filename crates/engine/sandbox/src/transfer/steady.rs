@@ -1,0 +1,71 @@
+//! One version of a file. Holding it open is enough against its being replaced; against writes in place it is checked afterwards.
+
+use std::fs::{File, Metadata};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+use flate2::{Crc, CrcReader};
+
+/// Reads exactly as many bytes as the file had when it was opened, zeroes for those that it has lost since.
+pub(crate) struct Steady {
+    file: File,
+    pub(crate) meta: Metadata,
+    from: u64,
+    left: u64,
+    sum: Crc,
+    shrunk: bool,
+}
+
+impl Steady {
+    pub(crate) fn open(path: &Path, from: u64) -> io::Result<Self> {
+        let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
+        let mut file = File::options().read(true).custom_flags(flags).open(path)?;
+        let meta = file.metadata()?;
+        if !meta.is_file() || rustix::fs::fstatfs(&file)?.f_type == rustix::fs::PROC_SUPER_MAGIC {
+            return Err(io::Error::other("it is not a stored file"));
+        }
+        file.seek(SeekFrom::Start(from))?;
+        Ok(Self {
+            left: meta.len().saturating_sub(from),
+            file,
+            meta,
+            from,
+            sum: Crc::new(),
+            shrunk: false,
+        })
+    }
+
+    /// Fails unless what was read is still how the file begins: a log may have grown.
+    pub(crate) fn check(mut self) -> io::Result<()> {
+        let changed = |m: &Metadata| (m.mtime(), m.mtime_nsec(), m.len());
+        if !self.shrunk && changed(&self.file.metadata()?) == changed(&self.meta) {
+            return Ok(());
+        }
+        self.file.seek(SeekFrom::Start(self.from))?;
+        let mut again = CrcReader::new(self.file.take(self.meta.len().saturating_sub(self.from)));
+        io::copy(&mut again, &mut io::sink())?;
+        match !self.shrunk && again.crc().sum() == self.sum.sum() {
+            true => Ok(()),
+            false => Err(io::Error::other("it was written over while it was read")),
+        }
+    }
+}
+
+impl Read for Steady {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let most = buffer
+            .len()
+            .min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        let buffer = &mut buffer[..most];
+        let mut read = self.file.read(buffer)?;
+        if read == 0 && most > 0 {
+            self.shrunk = true;
+            buffer.fill(0);
+            read = most;
+        }
+        self.sum.update(&buffer[..read]);
+        self.left -= read as u64;
+        Ok(read)
+    }
+}

@@ -1,0 +1,260 @@
+//! The receiving side. Names come from a sandbox, so none leads out of the target, and each file is there whole or not at all.
+
+use std::ffi::OsString;
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufReader, Read, Seek, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags};
+use tar::{Archive, Entry, EntryType};
+
+use super::place::Place;
+use super::{Copied, FAILED, LEFT_OUT, SEVERAL, TORN, about};
+
+/// Where an archive goes.
+#[derive(Debug)]
+pub struct Target {
+    /// A folder that is there, or a path that ends with `/`, takes all in. Any other is the new name of the one thing in the archive.
+    pub path: PathBuf,
+    /// Most bytes to add.
+    pub room: u64,
+    /// Whether what is new belongs to the owner of its folder.
+    pub inherits_owner: bool,
+}
+
+/// Unpacks an archive, up to its mark of the end.
+///
+/// # Errors
+/// When it breaks off or something cannot be written; the files before stay.
+pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
+    let mut archive = Archive::new(BufReader::with_capacity(256 << 10, Unended(from)));
+    let into = target.path.is_dir() || target.path.as_os_str().as_bytes().ends_with(b"/");
+    let mut to = Unpacker {
+        target,
+        into,
+        top: None,
+        first: None,
+        last: None,
+        folders: Vec::new(),
+        copied: Copied::default(),
+    };
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        if entry.header().entry_type().is_pax_global_extensions() {
+            to.hear(&mut entry)?;
+            continue;
+        }
+        to.commit()?;
+        let path = to.path_of(&entry.path()?)?;
+        to.entry(&mut entry, &path)
+            .map_err(|e| about(&to.folder().join(&path), e))?;
+    }
+    to.commit()?;
+    for (path, mode, time) in std::mem::take(&mut to.folders).iter().rev() {
+        let place = to.place(path)?;
+        place.date(*time);
+        let _not_on_every_file_system = place
+            .folder()?
+            .set_permissions(Permissions::from_mode(*mode));
+    }
+    Ok(to.copied)
+}
+
+/// A stream whose end is an error: an archive has its own mark before that.
+struct Unended<R>(R);
+
+impl<R: Read> Read for Unended<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.0.read(buffer)? {
+            0 => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the tar archive broke off",
+            )),
+            read => Ok(read),
+        }
+    }
+}
+
+struct Unpacker {
+    target: Target,
+    into: bool,
+    top: Option<OwnedFd>,
+    /// What the one thing is called in the archive, if it gets a new name.
+    first: Option<OsString>,
+    /// The file before, with its path and size: the sender may still take it back.
+    last: Option<(Place, PathBuf, u64)>,
+    /// New ones, which get their modes and times when they are full.
+    folders: Vec<(PathBuf, u32, u64)>,
+    copied: Copied,
+}
+
+impl Unpacker {
+    fn hear(&mut self, entry: &mut impl Read) -> io::Result<()> {
+        let mut record = Vec::new();
+        entry.take(16 << 10).read_to_end(&mut record)?;
+        let record = String::from_utf8_lossy(&record);
+        let said = record
+            .split_once(" comment=")
+            .map_or("", |(_, said)| said.trim_end());
+        if let Some(why) = said.strip_prefix(TORN) {
+            self.last = None;
+            self.copied.failed.push(why.to_owned());
+        }
+        self.copied
+            .failed
+            .extend(said.strip_prefix(FAILED).map(str::to_owned));
+        self.copied
+            .left_out
+            .extend(said.strip_prefix(LEFT_OUT).map(str::to_owned));
+        self.into |= said == SEVERAL && self.top.is_none();
+        Ok(())
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        if let Some((place, path, size)) = self.last.take() {
+            place
+                .commit()
+                .map_err(|e| about(&self.folder().join(path), e))?;
+            self.copied.files += 1;
+            self.copied.bytes += size;
+        }
+        Ok(())
+    }
+
+    /// The folder that paths are beneath.
+    fn folder(&self) -> &Path {
+        let parent = self
+            .target
+            .path
+            .parent()
+            .filter(|p| !p.as_os_str().is_empty());
+        match self.into {
+            true => &self.target.path,
+            false => parent.unwrap_or(Path::new(".")),
+        }
+    }
+
+    fn path_of(&mut self, written: &Path) -> io::Result<PathBuf> {
+        let refuse = |why| Err(about(written, io::Error::other(why)));
+        let mut names = Vec::new();
+        for part in written.components() {
+            match part {
+                Component::Normal(name) => names.push(name),
+                Component::CurDir => {}
+                _ => return refuse("this name in the archive leads out of the target"),
+            }
+        }
+        self.into |= names.is_empty() && self.top.is_none();
+        if !self.into {
+            match (names.first_mut(), self.target.path.file_name()) {
+                (Some(name), Some(new))
+                    if self.first.get_or_insert_with(|| (*name).to_owned()) == name =>
+                {
+                    *name = new
+                }
+                _ => return refuse("the archive holds more than one thing; end the target with /"),
+            }
+        }
+        Ok(names.iter().collect())
+    }
+
+    fn place(&mut self, path: &Path) -> io::Result<Place> {
+        let top = match self.top.take() {
+            Some(top) => top,
+            None => {
+                fs::create_dir_all(self.folder())?;
+                at::open(
+                    self.folder(),
+                    OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
+                    Mode::empty(),
+                )?
+            }
+        };
+        Place::of(self.top.insert(top), path)
+    }
+
+    fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
+        let (mode, time) = (entry.header().mode()?, entry.header().mtime()?);
+        let mut place = self.place(path)?;
+        let before = place.stat();
+        let kind = before.map(|stat| FileType::from_raw_mode(stat.st_mode));
+        let link = entry.link_name()?.unwrap_or_default().into_owned();
+        match entry.header().entry_type() {
+            EntryType::Directory if kind == Some(FileType::Directory) => return Ok(()),
+            EntryType::Directory => {
+                at::mkdirat(
+                    &place.dir,
+                    &place.name,
+                    Mode::RWXU | Mode::from_raw_mode(mode & 0o777),
+                )?;
+                self.folders.push((path.to_owned(), mode & 0o1777, time));
+            }
+            _ if !matches!(kind, None | Some(FileType::RegularFile | FileType::Symlink)) => {
+                return Err(io::Error::other("a folder, device or pipe has that name"));
+            }
+            EntryType::Symlink => place.make(|dir, name| at::symlinkat(&link, dir, name))?,
+            EntryType::Link => {
+                let first = self.path_of(&link)?;
+                let first = self.place(&first)?;
+                place.make(|dir, name| {
+                    at::linkat(&first.dir, &first.name, dir, name, AtFlags::empty())
+                })?;
+            }
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+                let freed =
+                    before.map_or(0, |stat| u64::try_from(stat.st_blocks).unwrap_or(0) * 512);
+                let room = self
+                    .target
+                    .room
+                    .saturating_add(freed)
+                    .checked_sub(entry.size());
+                self.target.room =
+                    room.ok_or_else(|| io::Error::other("the sandbox's disk has no room for it"))?;
+                let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
+                let mut file = File::from(
+                    place
+                        .make(|dir, name| at::openat(dir, name, flags, Mode::RUSR | Mode::WUSR))?,
+                );
+                fill(entry, &mut file)?;
+                let _not_on_every_file_system =
+                    file.set_permissions(Permissions::from_mode(mode & 0o777));
+            }
+            _ => {
+                self.copied.left_out.push(path.display().to_string());
+                return Ok(());
+            }
+        }
+        let folder = || {
+            at::fstat(&place.dir)
+                .ok()
+                .filter(|_| self.target.inherits_owner)
+        };
+        if let Some(other) = before.or_else(folder) {
+            place.own_like(&other);
+        }
+        place.date(time);
+        if !entry.header().entry_type().is_dir() {
+            self.last = Some((place, path.to_owned(), entry.size()));
+        }
+        Ok(())
+    }
+}
+
+/// Long runs of zeroes become holes.
+fn fill(from: &mut impl Read, file: &mut File) -> io::Result<()> {
+    const PIECE: u32 = 128 << 10;
+    let mut piece = Vec::new();
+    while from.take(PIECE.into()).read_to_end(&mut piece)? > 0 {
+        if piece.len() == PIECE as usize && piece.iter().all(|byte| *byte == 0) {
+            let end = file.seek(io::SeekFrom::Current(PIECE.into()))?;
+            file.set_len(end)?;
+        } else {
+            file.write_all(&piece)?;
+        }
+        piece.clear();
+    }
+    Ok(())
+}

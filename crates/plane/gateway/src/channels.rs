@@ -1,0 +1,186 @@
+//! `/sandboxes/{id}/channels`: streams of bytes to ports and files in a sandbox, as plain requests that any proxy passes on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use prism_api::{ChannelOpen, ChannelTaken, ChannelView, Op, Route};
+use prism_link::{ChannelAnswer, ChannelCall, NodeError};
+use prism_state::Subject;
+use prism_types::{Endpoint, Reason, Rejection};
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::files::absolute;
+use crate::refuse::{Answered, Refusal};
+use crate::sandboxes::{Place, place};
+use crate::stream::{self, Sink};
+use crate::{answer, pipeline};
+
+/// How often the node is told that a slow reader is still there.
+const REMIND: Duration = Duration::from_secs(10);
+
+/// A channel on its node.
+pub(crate) struct Channel {
+    place: Place,
+    number: u64,
+}
+
+fn unexpected() -> NodeError {
+    Rejection::new(
+        Reason::Internal,
+        "the node's answer does not belong to what it was asked",
+    )
+}
+
+impl Channel {
+    pub(crate) async fn open(place: &Place, to: Endpoint) -> Result<Self, NodeError> {
+        match place.node.channel(place.id, ChannelCall::Open(to)).await? {
+            ChannelAnswer::Opened(number) => Ok(Self {
+                place: place.clone(),
+                number,
+            }),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn named(app: &App, ask: &Ask, id: &str) -> Answered<Self> {
+        let place = place(app, ask, true).await?;
+        let number = u64::from_str_radix(id, 16)
+            .map_err(|_| Refusal::not_found("there is no such channel"))?;
+        Ok(Self { place, number })
+    }
+
+    async fn call(&self, call: ChannelCall) -> Result<ChannelAnswer, NodeError> {
+        self.place.node.channel(self.place.id, call).await
+    }
+
+    /// Answers how many of the bytes it took.
+    pub(crate) async fn write(&self, data: Bytes, last: bool) -> Result<usize, NodeError> {
+        let most = data.len();
+        match self
+            .call(ChannelCall::Write(self.number, data, last))
+            .await?
+        {
+            ChannelAnswer::Taken(bytes) => usize::try_from(bytes)
+                .ok()
+                .filter(|n| *n <= most)
+                .ok_or_else(unexpected),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) async fn close(&self) -> Result<(), NodeError> {
+        self.call(ChannelCall::Close(self.number)).await.map(drop)
+    }
+
+    /// All that comes out of it as an answer. One that `closes` it at the end breaks off if the far end failed.
+    pub(crate) fn answer(self, app: &App, closes: bool) -> Response<Body> {
+        let stop = app.stop.clone();
+        stream::answer(app, "application/octet-stream", move |sink| async move {
+            let mut sent = tokio::select! {
+                () = stop.cancelled() => Err("the server stops".to_owned()),
+                () = sink.gone() => Err("its reader is gone".to_owned()),
+                sent = self.send(&sink) => sent.map_err(|e| e.message),
+            };
+            if closes || sent.is_err() {
+                sent = sent.and(self.close().await.map_err(|e| e.message));
+            }
+            if let Err(why) = sent {
+                sink.break_off(&why).await;
+            }
+        })
+    }
+
+    async fn send(&self, sink: &Sink) -> Result<(), NodeError> {
+        loop {
+            let most = u32::try_from(sink.piece()).unwrap_or(u32::MAX);
+            let data = match self.call(ChannelCall::Read(self.number, most)).await? {
+                ChannelAnswer::Data(data) => data,
+                ChannelAnswer::NotYet => continue,
+                ChannelAnswer::End => return Ok(()),
+                _ => return Err(unexpected()),
+            };
+            let mut sent = std::pin::pin!(sink.send(data));
+            while tokio::time::timeout(REMIND, &mut sent).await.is_err() {
+                self.call(ChannelCall::Read(self.number, 0)).await?;
+            }
+        }
+    }
+}
+
+fn view(number: Option<u64>) -> Answered<Response<Body>> {
+    answer::json(&ChannelView {
+        id: number.map(|n| format!("{n:016x}")),
+    })
+}
+
+pub(crate) async fn open(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let ChannelOpen {
+        connect,
+        listen,
+        accept,
+        pack,
+        unpack,
+    } = ask.json()?;
+    let to = match (connect, listen, accept, pack, unpack) {
+        (Some(port @ 1..), None, None, None, None) => Endpoint::Connect(port),
+        (None, Some(port @ 1..), None, None, None) => Endpoint::Listen(port),
+        (None, None, Some(id), None, None) => {
+            let listener = Channel::named(app, ask, &id).await?;
+            return view(
+                match listener.call(ChannelCall::Accept(listener.number)).await? {
+                    ChannelAnswer::Opened(number) => Some(number),
+                    _ => None,
+                },
+            );
+        }
+        (None, None, None, Some(paths), None) => {
+            Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
+        }
+        (None, None, None, None, Some(path)) => {
+            pipeline::refuse_when_full(app, Route::of(Op::ArchivePut))?;
+            Endpoint::Unpack(absolute(&path))
+        }
+        _ => {
+            return Err(Refusal::invalid(
+                "expected exactly one of connect, listen, accept, pack and unpack; ports are 1 to 65535",
+            ));
+        }
+    };
+    let place = place(app, ask, false).await?;
+    let channel = app
+        .on_node(ask, Subject::Sandbox(place.id), Channel::open(&place, to))
+        .await?;
+    view(Some(channel.number))
+}
+
+pub(crate) async fn read(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let channel = Channel::named(app, ask, ask.param("channel")?).await?;
+    channel.call(ChannelCall::Read(channel.number, 0)).await?;
+    Ok(channel.answer(app, false))
+}
+
+pub(crate) async fn write(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    let channel = Channel::named(app, ask, ask.param("channel")?).await?;
+    let write = async {
+        let bytes = channel
+            .write(ask.body.clone(), ask.query.flag("eof"))
+            .await? as u64;
+        Ok(answer::line(&ChannelTaken { bytes }))
+    };
+    Ok(answer::of(
+        "application/json",
+        app.replays.once(ask.key.as_ref(), write).await?,
+    ))
+}
+
+pub(crate) async fn close(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    Channel::named(app, ask, ask.param("channel")?)
+        .await?
+        .close()
+        .await?;
+    Ok(answer::nothing())
+}

@@ -1,0 +1,241 @@
+//! The open channels into this node's sandboxes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes as Blob;
+use prism_link::{ChannelAnswer, ChannelCall, NodeError, not_found};
+use prism_runtime::{Opened, RuntimeError};
+use prism_types::{Endpoint, Reason, Rejection, RunId, SandboxId};
+use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::launch;
+use crate::service::{rejection, running};
+use crate::session::Shared;
+
+/// How long a call waits, and after how long without one a channel is closed.
+const WAIT: Duration = Duration::from_secs(5);
+const IDLE: Duration = Duration::from_secs(60);
+/// Most channels of one sandbox, and most bytes of one reading.
+const OPEN_MAX: usize = 256;
+const READ_MAX: usize = 256 << 10;
+
+struct Channel {
+    socket: Arc<AsyncFd<OwnedFd>>,
+    outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
+    used: Instant,
+}
+
+impl Channel {
+    fn close(self) -> tokio::task::JoinHandle<Result<(), RuntimeError>> {
+        let _closed_by_the_other_end = net::shutdown(&self.socket, Shutdown::Both);
+        spawn_blocking(self.outcome)
+    }
+}
+
+/// By sandbox and number. A sandbox that ever had one stays until it is removed.
+#[derive(Default)]
+pub(crate) struct Channels(Mutex<BTreeMap<SandboxId, BTreeMap<u64, Channel>>>);
+
+impl Channels {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SandboxId, BTreeMap<u64, Channel>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Closes those of a sandbox that is over.
+    pub(crate) fn close_all(&self, sandbox: SandboxId) {
+        let open = self.lock().get_mut(&sandbox).map(std::mem::take);
+        open.into_iter()
+            .flatten()
+            .for_each(|(_, channel)| drop(channel.close()));
+    }
+
+    /// Forgets a sandbox, and says whether it ever had one.
+    pub(crate) fn forget(&self, sandbox: SandboxId) -> bool {
+        self.close_all(sandbox);
+        self.lock().remove(&sandbox).is_some()
+    }
+
+    /// Closes those whose client has gone.
+    pub(crate) fn sweep(&self) {
+        for open in self.lock().values_mut() {
+            let idle: Vec<u64> = open
+                .iter()
+                .filter(|(_, c)| c.used.elapsed() > IDLE)
+                .map(|(n, _)| *n)
+                .collect();
+            idle.iter()
+                .filter_map(|n| open.remove(n))
+                .for_each(|channel| drop(channel.close()));
+        }
+    }
+
+    fn is_full(&self, sandbox: SandboxId) -> bool {
+        self.lock().entry(sandbox).or_default().len() >= OPEN_MAX
+    }
+
+    fn add(
+        &self,
+        sandbox: SandboxId,
+        Opened { socket, outcome }: Opened,
+    ) -> Result<ChannelAnswer, NodeError> {
+        // Not counted up: after a restart an old number must not be another's channel.
+        let mut number = [0; 8];
+        rustix::rand::getrandom(&mut number, rustix::rand::GetRandomFlags::empty())
+            .map_err(|e| broken(e.into()))?;
+        let number = u64::from_ne_bytes(number);
+        let _only_for_tcp = net::sockopt::set_tcp_nodelay(&socket, true);
+        let socket = Arc::new(register(socket).map_err(broken)?);
+        self.lock().entry(sandbox).or_default().insert(
+            number,
+            Channel {
+                socket,
+                outcome,
+                used: Instant::now(),
+            },
+        );
+        Ok(ChannelAnswer::Opened(number))
+    }
+
+    fn socket(&self, sandbox: SandboxId, number: u64) -> Result<Arc<AsyncFd<OwnedFd>>, NodeError> {
+        let mut all = self.lock();
+        let channel = all
+            .get_mut(&sandbox)
+            .and_then(|open| open.get_mut(&number))
+            .ok_or_else(closed)?;
+        channel.used = Instant::now();
+        Ok(channel.socket.clone())
+    }
+}
+
+/// Has the runtime watch a descriptor.
+#[expect(
+    deprecated,
+    reason = "unsound only for a type that does not own its descriptor; its successor cannot be called in this ring"
+)]
+pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    AsyncFd::new(fd)
+}
+
+fn closed() -> NodeError {
+    not_found(
+        "the channel is closed: its sandbox ended, its node was restarted, or it was not used for a minute",
+    )
+}
+
+fn broken(e: io::Error) -> NodeError {
+    Rejection::new(Reason::WrongState, format!("the channel broke: {e}"))
+}
+
+/// Carries a call out.
+pub(crate) async fn call(
+    shared: Arc<Shared>,
+    sandbox: SandboxId,
+    call: ChannelCall,
+) -> Result<ChannelAnswer, NodeError> {
+    let all = &shared.channels;
+    match call {
+        ChannelCall::Open(to) => spawn_blocking(move || open(&shared, sandbox, to))
+            .await
+            .map_err(|e| broken(e.into()))?,
+        ChannelCall::Accept(number) => {
+            let listener = all.socket(sandbox, number)?;
+            let next = listener.async_io(Interest::READABLE, |fd| {
+                Ok(net::accept_with(
+                    fd,
+                    SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+                )?)
+            });
+            match timeout(WAIT, next).await {
+                Ok(socket) if !all.is_full(sandbox) => all.add(
+                    sandbox,
+                    Opened {
+                        socket: socket.map_err(broken)?,
+                        outcome: Box::new(|| Ok(())),
+                    },
+                ),
+                _ => Ok(ChannelAnswer::NotYet),
+            }
+        }
+        ChannelCall::Read(number, 0) => all.socket(sandbox, number).map(|_| ChannelAnswer::NotYet),
+        ChannelCall::Read(number, most) => {
+            let socket = all.socket(sandbox, number)?;
+            let read = socket.async_io(Interest::READABLE, |fd| {
+                let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
+                net::recv(
+                    fd,
+                    rustix::buffer::spare_capacity(&mut data),
+                    RecvFlags::empty(),
+                )?;
+                Ok(Blob::from(data))
+            });
+            Ok(
+                match timeout(WAIT, read).await.ok().transpose().map_err(broken)? {
+                    None => ChannelAnswer::NotYet,
+                    Some(data) if data.is_empty() => ChannelAnswer::End,
+                    Some(data) => ChannelAnswer::Data(data),
+                },
+            )
+        }
+        ChannelCall::Write(number, data, last) => {
+            write(&*all.socket(sandbox, number)?, &data, last)
+                .await
+                .map_err(broken)
+        }
+        ChannelCall::Close(number) => {
+            let channel = all
+                .lock()
+                .get_mut(&sandbox)
+                .and_then(|open| open.remove(&number));
+            let outcome = channel
+                .ok_or_else(closed)?
+                .close()
+                .await
+                .map_err(|e| broken(e.into()))?;
+            outcome.map(|()| ChannelAnswer::End).map_err(rejection)
+        }
+    }
+}
+
+fn open(shared: &Shared, sandbox: SandboxId, to: Endpoint) -> Result<ChannelAnswer, NodeError> {
+    let spec = running(shared, sandbox)?;
+    if shared.channels.is_full(sandbox) {
+        return Err(Rejection::retryable(
+            Reason::Overloaded,
+            format!("the sandbox has {OPEN_MAX} connections and copies open, as many as it may"),
+        ));
+    }
+    let run = RunId::sandbox(sandbox);
+    let disk = (
+        launch::scratch(&shared.config.data_dir, &run),
+        launch::disk_of(&spec).0,
+    );
+    shared.channels.add(
+        sandbox,
+        shared.files.open(&run, to, disk).map_err(rejection)?,
+    )
+}
+
+async fn write(socket: &AsyncFd<OwnedFd>, data: &[u8], last: bool) -> io::Result<ChannelAnswer> {
+    let (mut taken, until) = (0, tokio::time::Instant::now() + WAIT);
+    while taken < data.len() {
+        let sent = socket.async_io(Interest::WRITABLE, |fd| {
+            Ok(net::send(fd, &data[taken..], SendFlags::NOSIGNAL)?)
+        });
+        match tokio::time::timeout_at(until, sent).await {
+            Ok(sent) => taken += sent?,
+            Err(_) => return Ok(ChannelAnswer::Taken(taken as u64)),
+        }
+    }
+    if last {
+        let _closed_by_the_other_end = net::shutdown(socket, Shutdown::Write);
+    }
+    Ok(ChannelAnswer::Taken(taken as u64))
+}

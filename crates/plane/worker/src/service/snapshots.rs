@@ -1,0 +1,150 @@
+//! The snapshots of this node: an archive each, and a record beside it.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use prism_faults::point;
+use prism_link::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
+use prism_runtime::sealed;
+use prism_types::{Id, Name, RunId, SandboxId};
+use serde::{Deserialize, Serialize};
+
+use super::{disk_error, gone, rejection};
+use crate::launch;
+use crate::session::{Shared, now};
+
+/// A record as JSON; earlier versions wrote, and read, `info` alone.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    #[serde(flatten)]
+    info: SnapshotInfo,
+    origin: Option<SnapshotOrigin>,
+}
+
+impl From<Record> for Snapshot {
+    fn from(Record { info, origin }: Record) -> Self {
+        Self { info, origin }
+    }
+}
+
+/// The archive of a snapshot, if it is here.
+pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
+    let id: Id = id.parse().ok()?;
+    let path = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
+    path.exists().then_some(path)
+}
+
+pub(super) fn take(
+    shared: &Shared,
+    sandbox: SandboxId,
+    name: Option<Name>,
+) -> Result<Snapshot, NodeError> {
+    let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
+    let mut entropy = [0u8; 16];
+    let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
+    filled.map_err(|e| disk_error("draw an id", &e.into()))?;
+    let id = Id::new(now().0, u128::from_le_bytes(entropy));
+    let data_dir = &shared.config.data_dir;
+    let scratch = launch::scratch(data_dir, &RunId::sandbox(sandbox));
+    let archive = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
+    let saved = shared
+        .files
+        .snapshot(&scratch, &archive)
+        .map_err(rejection)?;
+    let info = SnapshotInfo {
+        id: id.to_string(),
+        sandbox,
+        bytes: saved.bytes,
+        files: saved.entries,
+        created: now(),
+    };
+    let origin = Some(SnapshotOrigin {
+        name,
+        namespace: spec.namespace,
+        image: spec.image,
+    });
+    let record = Record { info, origin };
+    keep_record(&archive, &record)
+        .map_err(|e| disk_error("keep the record of the snapshot", &e))?;
+    Ok(record.into())
+}
+
+/// Where the record of a snapshot is.
+fn record_of(archive: &Path) -> PathBuf {
+    archive.with_extension("").with_extension("json")
+}
+
+/// Writes the record of a snapshot, durably: without it the archive does not count and is removed at the next start.
+fn keep_record(archive: &Path, info: &Record) -> std::io::Result<()> {
+    let record = record_of(archive);
+    let beside = record.with_extension("new");
+    point!("worker.record.before_write")?;
+    let mut file = std::fs::File::create(&beside)?;
+    file.write_all(&sealed::seal(serde_json::to_vec(info)?))?;
+    file.sync_all()?;
+    point!("worker.record.before_rename")?;
+    std::fs::rename(&beside, &record)?;
+    let dir = record.parent().unwrap_or(Path::new("."));
+    std::fs::File::open(dir)?.sync_all()?;
+    point!("worker.record.after_rename")
+}
+
+/// Reads the record of a snapshot.
+fn read_record(path: &Path) -> std::io::Result<Record> {
+    let bytes = std::fs::read(path)?;
+    serde_json::from_slice(sealed::unseal(path, &bytes)?)
+        .map_err(|e| sealed::damaged(path, e.column(), &e.to_string()))
+}
+
+/// Removes what an interrupted snapshot left: archives without a record, and files that did not come to their place.
+pub(crate) fn sweep_snapshots(data_dir: &Path) -> std::io::Result<u32> {
+    let dir = data_dir.join("snapshots");
+    let mut keep = std::collections::BTreeSet::new();
+    for file in std::fs::read_dir(&dir)? {
+        let path = file?.path();
+        let complete = path.extension().is_some_and(|e| e == "json");
+        let archive = path.with_extension("tar.zst");
+        if complete && archive.exists() {
+            let both = [path.file_name(), archive.file_name()];
+            keep.extend(
+                both.iter()
+                    .filter_map(|n| Some(n.as_ref()?.to_str()?.to_owned())),
+            );
+        }
+    }
+    crate::retention::keep_only(&dir, &keep, |dir| std::fs::remove_dir_all(dir))
+}
+
+pub(super) fn list(shared: &Shared) -> Result<Vec<Snapshot>, NodeError> {
+    let dir = shared.config.data_dir.join("snapshots");
+    let read = || -> std::io::Result<Vec<Snapshot>> {
+        let mut found = Vec::new();
+        for file in std::fs::read_dir(&dir)? {
+            let path = file?.path();
+            if path.extension().is_some_and(|e| e == "json") {
+                match read_record(&path) {
+                    // Removed meanwhile.
+                    Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+                    record => found.push(record?.into()),
+                }
+            }
+        }
+        Ok(found)
+    };
+    let mut found = read().map_err(|e| disk_error("list its snapshots", &e))?;
+    found.sort_by(|a, b| a.info.id.cmp(&b.info.id));
+    Ok(found)
+}
+
+/// The record goes first: an archive without one is a leftover.
+pub(super) fn remove(shared: &Shared, id: &str) -> Result<Snapshot, NodeError> {
+    let archive = snapshot_file(&shared.config.data_dir, id)
+        .ok_or_else(|| not_found(format!("there is no snapshot {id:?} on this node")))?;
+    let remove = || {
+        let record = read_record(&record_of(&archive))?;
+        std::fs::remove_file(record_of(&archive))?;
+        std::fs::remove_file(&archive)?;
+        Ok(record.into())
+    };
+    remove().map_err(|e| disk_error("remove the snapshot", &e))
+}

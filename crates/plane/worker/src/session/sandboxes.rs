@@ -1,0 +1,133 @@
+//! Sandboxes start, end, and are removed.
+
+use std::io;
+use std::sync::Arc;
+
+use prism_link::{SandboxStatus, ToControl};
+use prism_runtime::Launch;
+use prism_spec::SandboxSpec;
+use prism_types::{RunId, RunReport, SandboxId};
+
+use super::{Worker, now};
+use crate::launch;
+use crate::sandboxes::Phase;
+
+impl Worker {
+    /// Asks all in them to end, and gives it the grace.
+    pub(super) fn halt_sandboxes(&self, ids: &[SandboxId]) {
+        let runs: Vec<RunId> = ids.iter().copied().map(RunId::sandbox).collect();
+        self.stop_runs(&runs, self.shared.config.grace);
+    }
+
+    /// The same, and their files go.
+    pub(super) fn remove_sandboxes(&self, ids: &[SandboxId]) {
+        for id in ids.iter().filter(|id| self.shared.table.doom(**id)) {
+            self.remove_files(*id);
+        }
+        self.halt_sandboxes(ids);
+    }
+
+    /// A sandbox is over. The runtime forgets it before anybody is told, who could start it again.
+    pub(super) fn sandbox_over(&self, id: SandboxId) {
+        self.shared.channels.close_all(id);
+        let _told_again_after_restart = self.shared.runtime.forget(&[RunId::sandbox(id)]);
+        if self.shared.table.over(id) {
+            self.remove_files(id);
+        }
+    }
+
+    fn remove_files(&self, sandbox: SandboxId) {
+        let shared = self.shared.clone();
+        tokio::task::spawn_blocking(move || {
+            let scratch = launch::scratch(&shared.config.data_dir, &RunId::sandbox(sandbox));
+            // The far end of a channel may still be in there, so that directory is no later sandbox's.
+            let removed = match shared.channels.forget(sandbox) {
+                true => shared.files.discard(&scratch).map_err(io::Error::other),
+                false => shared.spares.give(&*shared.files, &scratch),
+            };
+            if let Err(e) = shared.table.remove(sandbox).and(removed) {
+                tracing::warn!(%sandbox, error = %e, "could not remove all of a sandbox; the rest goes at the next start");
+            }
+        });
+    }
+
+    pub(super) async fn start_sandboxes(&mut self, wanted: Vec<(SandboxId, Arc<SandboxSpec>)>) {
+        for (id, _) in &wanted {
+            self.unclaimed.remove(id);
+        }
+        let shared = self.shared.clone();
+        let fresh = wanted.iter().map(|(id, _)| *id);
+        let fresh: Vec<SandboxId> = fresh.filter(|id| !shared.table.holds(*id)).collect();
+        let prepare = move || -> Vec<(SandboxId, Result<Launch, String>)> {
+            wanted
+                .into_iter()
+                .filter(|(id, _)| !shared.table.holds(*id))
+                .map(|(id, spec)| {
+                    let launch = prepare_sandbox(&shared, id, &spec);
+                    (id, launch)
+                })
+                .collect()
+        };
+        let prepared = match tokio::task::spawn_blocking(prepare).await {
+            Ok(prepared) => prepared,
+            Err(e) => {
+                tracing::error!(error = %e, "preparing sandboxes panicked; they do not start");
+                let why = "preparing it panicked, which is a defect";
+                fresh
+                    .into_iter()
+                    .map(|id| (id, Err(why.to_owned())))
+                    .collect()
+            }
+        };
+        let mut batch = Vec::new();
+        for (id, launch) in prepared {
+            match launch {
+                Ok(launch) => batch.push(launch),
+                Err(detail) => {
+                    let report = RunReport::not_started(now(), detail);
+                    let status = SandboxStatus::Exited(report);
+                    self.reports.push(ToControl::Sandbox { id, status });
+                    self.sandbox_over(id);
+                }
+            }
+        }
+        if let Err(e) = self.shared.runtime.launch(batch) {
+            tracing::error!(error = %e, "the runtime takes no sandboxes; they are reported when it is back");
+        }
+    }
+}
+
+/// Writes down a sandbox, fills its disk from a snapshot if it has one, and says what to launch.
+fn prepare_sandbox(
+    shared: &super::Shared,
+    id: SandboxId,
+    spec: &SandboxSpec,
+) -> Result<Launch, String> {
+    let config = &shared.config;
+    let is_new = shared.table.phase(id) != Some(Phase::Stopped);
+    if is_new && shared.table.len() >= config.sandboxes_max {
+        return Err(format!(
+            "this node holds {} sandboxes, as many as it may; delete some",
+            config.sandboxes_max
+        ));
+    }
+    let launch = launch::sandbox(config, &*shared.files, id, spec).map_err(|e| e.to_string())?;
+    if is_new && spec.snapshot.is_none() {
+        let scratch = launch::scratch(&config.data_dir, &launch.id);
+        shared.spares.take(&scratch);
+    }
+    if is_new && let Some(snapshot) = &spec.snapshot {
+        let archive = crate::service::snapshot_file(&config.data_dir, snapshot)
+            .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))?;
+        let scratch = launch::scratch(&config.data_dir, &launch.id);
+        shared
+            .files
+            .restore(&archive, &scratch)
+            .map_err(|e| e.to_string())?;
+    }
+    shared
+        .table
+        .add(id, spec.clone())
+        .map_err(|e: io::Error| format!("its record cannot be written: {e}"))?;
+    Ok(launch)
+}

@@ -1,0 +1,190 @@
+//! Input and signals for a command whose output is followed.
+
+use std::io::Read;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use prism_client::ClientError;
+use prism_types::{Fault, Outcome, Reason};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::terminal::size;
+use crate::exit::{Exit, Failure};
+use crate::server::Server;
+use crate::signals::is_hangup_ignored;
+
+/// A second Ctrl-C within this time kills a command that did not end at the first; so long the server is waited for then.
+const IMPATIENT: Duration = Duration::from_secs(2);
+/// Input that is read ahead of what the server has taken, in pieces of at most [`PIECE`].
+const AHEAD: usize = 4;
+const PIECE: usize = 32 << 10;
+/// How soon input is sent again that a slow command could not take.
+const FEED_AGAIN: Duration = Duration::from_millis(100);
+
+/// What goes on while the output comes. Each of these ends only with a failure.
+pub(super) struct Beside<'a> {
+    pub server: &'a Server,
+    pub sandbox: &'a str,
+    pub exec: String,
+    pub stdin: bool,
+    pub tty: bool,
+    /// Whether it ends with us; else we only look on.
+    pub owns: bool,
+}
+
+impl Beside<'_> {
+    /// Feeds our standard input.
+    pub(super) async fn input(&self) -> Failure {
+        if self.stdin {
+            let mut pieces = read_ahead();
+            loop {
+                let piece = pieces.recv().await;
+                let last = piece.is_none();
+                // A command that ended or closed its input takes no more; its exit tells the rest.
+                if self.feed(piece.unwrap_or_default(), last).await.is_err() || last {
+                    break;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Sends a piece of input, for as long as it takes the command to read what it has already.
+    async fn feed(&self, piece: Bytes, last: bool) -> Result<(), ClientError> {
+        let sandboxes = self.server.client().sandboxes();
+        loop {
+            let piece = piece.clone();
+            match sandboxes
+                .exec_input(self.sandbox, &self.exec, piece, last)
+                .await
+            {
+                Err(e) if e.is_retryable() && e.outcome() == Outcome::NotApplied => {
+                    tokio::time::sleep(FEED_AGAIN).await;
+                }
+                fed => return fed,
+            }
+        }
+    }
+
+    /// One that has ended meanwhile needs none.
+    async fn send(&self, signal: &str) -> Result<(), ClientError> {
+        match self
+            .server
+            .client()
+            .sandboxes()
+            .exec_signal(self.sandbox, &self.exec, signal)
+            .await
+        {
+            Err(e) if matches!(e.reason(), Some(Reason::NotFound | Reason::WrongState)) => Ok(()),
+            sent => sent,
+        }
+    }
+
+    /// Nobody reads its output any more.
+    pub(super) async fn hang_up(&self) {
+        if self.owns {
+            let _nobody_to_tell =
+                tokio::time::timeout(IMPATIENT, self.send(if self.tty { "HUP" } else { "TERM" }))
+                    .await;
+        }
+    }
+
+    /// Tells it the size of our window.
+    pub(super) async fn resize(&self) {
+        let _the_next_change_tells_again = self
+            .server
+            .client()
+            .sandboxes()
+            .exec_resize(self.sandbox, &self.exec, size())
+            .await;
+    }
+
+    fn left(&self, how: &str) -> Failure {
+        Failure::new(
+            Exit::Interrupted,
+            Fault::AnswerLost,
+            format!("interrupted; {how}"),
+        )
+        .next(format!("prismctl sandbox execs {}", self.sandbox))
+    }
+
+    /// Passes on what the keyboard and the window say.
+    pub(super) async fn signals(&self) -> Failure {
+        let kinds = [
+            SignalKind::interrupt(),
+            SignalKind::quit(),
+            SignalKind::terminate(),
+            SignalKind::window_change(),
+        ];
+        let [
+            Ok(mut interrupt),
+            Ok(mut quit),
+            Ok(mut terminate),
+            Ok(mut window),
+        ] = kinds.map(signal)
+        else {
+            return Failure::failed(Fault::Output, "cannot receive signals");
+        };
+        let mut hangup = (!is_hangup_ignored())
+            .then(|| signal(SignalKind::hangup()).ok())
+            .flatten();
+        let mut before: Option<Instant> = None;
+        loop {
+            let name = tokio::select! {
+                _ = interrupt.recv() => "INT",
+                _ = quit.recv() => "QUIT",
+                _ = terminate.recv() => "TERM",
+                Some(()) = async { hangup.as_mut()?.recv().await } => {
+                    self.hang_up().await;
+                    return self.left("the terminal is gone");
+                }
+                _ = window.recv(), if self.tty => {
+                    self.resize().await;
+                    continue;
+                }
+            };
+            if !self.owns {
+                return self.left("the command goes on in the sandbox");
+            }
+            match before.replace(Instant::now()).map(|at| at.elapsed()) {
+                // `timeout` sends one to us and another to our group.
+                Some(since) if since < Duration::from_millis(100) => {}
+                Some(since) if since < IMPATIENT => {
+                    return match tokio::time::timeout(IMPATIENT, self.send("KILL")).await {
+                        Ok(Ok(())) => self.left("the command was killed"),
+                        _ => self.left("the command may still run in the sandbox"),
+                    };
+                }
+                _ => {
+                    if let Err(e) = self.send(name).await {
+                        return e.into();
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Standard input can only be read by blocking, so a thread of its own does; it ends with the process.
+fn read_ahead() -> mpsc::Receiver<Bytes> {
+    let (send, pieces) = mpsc::channel(AHEAD);
+    std::thread::spawn(move || {
+        let mut stdin = std::io::stdin().lock();
+        let mut piece = vec![0; PIECE];
+        loop {
+            match stdin.read(&mut piece) {
+                Ok(0) | Err(_) => return,
+                Ok(n) => {
+                    if send
+                        .blocking_send(Bytes::copy_from_slice(&piece[..n]))
+                        .is_err()
+                    {
+                        return;
+                    }
+                }
+            }
+        }
+    });
+    pieces
+}

@@ -1,0 +1,159 @@
+//! `sandbox execs`, `attach` and `kill`: commands that were started before.
+
+use clap::Args;
+use prism_api::{ExecView, LIMIT_MAX, Op, Page};
+use prism_client::Ask;
+use prism_types::Reason;
+
+use super::beside::Beside;
+use super::exec::{follow, needs_terminal};
+use crate::exit::{Done, Failure};
+use crate::listing::{WatchArgs, show};
+use crate::output::{Column, Out, Table, human};
+use crate::server::{Server, now, typed, typed_all};
+
+/// A command of a sandbox.
+#[derive(Args, Debug)]
+pub struct Which {
+    /// Id or name
+    pub(super) sandbox: String,
+    /// The command's id, or how that begins [default: the one that runs]
+    exec: Option<String>,
+}
+
+impl Which {
+    async fn find(&self, server: &Server) -> Result<ExecView, Failure> {
+        let (mut found, mut cursor) = (Vec::new(), None);
+        loop {
+            let ask = Ask::new(Op::ExecList)
+                .at(&self.sandbox)
+                .query("limit", LIMIT_MAX)
+                .maybe("cursor", cursor);
+            let page: Page<ExecView> = typed(&server.ask(ask).await?)?;
+            for exec in page.items {
+                match &self.exec {
+                    Some(id) if exec.id == *id => return Ok(exec),
+                    Some(id) if !id.is_empty() && exec.id.starts_with(id) => found.push(exec),
+                    None if exec.exit.is_none() => found.push(exec),
+                    _ => {}
+                }
+            }
+            cursor = page.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        let failure = match (found.len(), &self.exec) {
+            (1, _) => return Ok(found.remove(0)),
+            (0, Some(id)) => {
+                Failure::defect(format!("sandbox {} has no command {id:?}", self.sandbox))
+                    .because(Reason::NotFound, "")
+            }
+            (0, None) => Failure::defect(format!("no command runs in sandbox {}", self.sandbox))
+                .because(Reason::NotFound, ""),
+            (many, _) => {
+                Failure::usage(format!("that could be {many} commands; give the id of one"))
+            }
+        };
+        Err(failure.next(format!("prismctl sandbox execs {}", self.sandbox)))
+    }
+}
+
+pub(super) async fn list(sandbox: &str, server: &Server, out: &Out) -> Result<(), Failure> {
+    show(
+        server,
+        out,
+        Ask::new(Op::ExecList).at(sandbox),
+        1_000_000,
+        WatchArgs { watch: false },
+        |items| {
+            let mut t = Table::new([
+                ("id", Column::Whole),
+                ("status", Column::Whole),
+                ("age", Column::Right),
+                ("command", Column::Cut),
+            ]);
+            for exec in typed_all::<ExecView>(items)? {
+                let status = match exec.exit.map(|exit| (exit.code, exit.signal, exit.reason)) {
+                    None => "running".to_owned(),
+                    Some((
+                        _,
+                        _,
+                        Some(why @ (Reason::Timeout | Reason::Cancelled | Reason::OutOfMemory)),
+                    )) => why.to_string(),
+                    Some((Some(code), ..)) => format!("exit {code}"),
+                    Some((_, Some(signal), _)) => format!("signal {signal}"),
+                    Some((.., why)) => why.unwrap_or(Reason::Lost).to_string(),
+                };
+                let age = exec
+                    .started
+                    .map_or(String::new(), |at| human::age(at, now()));
+                t.row([exec.id, status, age, exec.argv.join(" ")]);
+            }
+            Ok(t)
+        },
+    )
+    .await
+}
+
+pub(super) async fn attach(
+    which: &Which,
+    (stdin, tty): (bool, bool),
+    server: &Server,
+    out: &Out,
+) -> Done {
+    needs_terminal(tty, out)?;
+    let exec = which.find(server).await?.id;
+    let stream = server
+        .client()
+        .sandboxes()
+        .exec_attach(&which.sandbox, &exec)
+        .await?;
+    let beside = Beside {
+        server,
+        sandbox: &which.sandbox,
+        exec,
+        stdin: stdin || tty,
+        tty,
+        owns: false,
+    };
+    if tty {
+        beside.resize().await;
+    }
+    follow(stream, &beside, out).await
+}
+
+/// Sends a signal; without one, ends the command: asks it to, and kills what is left of it after the grace.
+pub(super) async fn kill(
+    which: &Which,
+    signal: Option<&str>,
+    server: &Server,
+    out: &Out,
+) -> Result<(), Failure> {
+    let ExecView { id, exit, .. } = which.find(server).await?;
+    if exit.is_some() {
+        out.note(&format!("command {id} is over already; end what it left in the background with pkill in the sandbox"));
+        return Ok(());
+    }
+    let sandboxes = server.client().sandboxes();
+    if let Some(signal) = signal {
+        return Ok(sandboxes.exec_signal(&which.sandbox, &id, signal).await?);
+    }
+    let grace = std::time::Duration::from_millis(prism_types::GRACE.0);
+    for signal in ["TERM", "KILL"] {
+        match sandboxes.exec_signal(&which.sandbox, &id, signal).await {
+            Err(e) if e.reason() == Some(Reason::NotFound) => break,
+            sent => sent?,
+        }
+        if sandboxes
+            .exec_get(&which.sandbox, &id, Some(grace))
+            .await?
+            .exit
+            .is_some()
+        {
+            break;
+        }
+    }
+    out.note(&format!("command {id} is over"));
+    Ok(())
+}

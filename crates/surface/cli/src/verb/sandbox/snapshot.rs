@@ -1,0 +1,99 @@
+//! `sandbox snapshot`: takes, lists and removes them.
+
+use clap::Args;
+use prism_api::{Op, SnapshotView};
+use prism_client::Ask;
+use prism_types::Name;
+
+use super::create;
+use crate::exit::Failure;
+use crate::listing::{WatchArgs, show};
+use crate::output::{Column, Out, Table, human};
+use crate::server::{Server, typed, typed_all};
+use crate::several;
+
+/// Save the file system of a sandbox, to start others from.
+#[derive(Args, Debug)]
+pub struct SnapshotArgs {
+    /// Id or name
+    #[arg(required_unless_present_any = ["ls", "rm"])]
+    pub(super) sandbox: Option<String>,
+    /// What to call it; unique in its namespace
+    #[arg(long, conflicts_with = "ls")]
+    name: Option<Name>,
+    /// List what was saved before instead: of this sandbox, or of all
+    #[arg(long)]
+    pub(super) ls: bool,
+    /// Remove snapshots instead, by id or name
+    #[arg(long, value_name = "SNAPSHOT", num_args = 1.., conflicts_with_all = ["sandbox", "ls", "name"])]
+    rm: Vec<String>,
+}
+
+pub(super) async fn run(args: SnapshotArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+    if args.ls {
+        let ask = args
+            .sandbox
+            .map_or(Ask::new(Op::SnapshotListAll), |sandbox| {
+                Ask::new(Op::SnapshotList).at(sandbox)
+            });
+        return show(
+            server,
+            out,
+            ask,
+            1_000_000,
+            WatchArgs { watch: false },
+            |items| Ok(snapshots(&typed_all(items)?)),
+        )
+        .await;
+    }
+    let Some(sandbox) = args.sandbox else {
+        let remove = async |snapshot: &str| {
+            server
+                .ask(Ask::new(Op::SnapshotDelete).at(snapshot))
+                .await?;
+            out.note(&format!("snapshot {snapshot} is removed"));
+            Ok(())
+        };
+        return several::each(
+            &args.rm,
+            ("removed", "prismctl sandbox snapshot --ls"),
+            out,
+            remove,
+        )
+        .await;
+    };
+    let ask = Ask::new(Op::SnapshotCreate)
+        .at(sandbox)
+        .maybe("name", args.name)
+        .patient(create::START_MAX);
+    let answer = server.ask(ask).await?;
+    let saved: SnapshotView = typed(&answer)?;
+    out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
+    out.note(&format!(
+        "start another from it with `prismctl sandbox create --snapshot {}`",
+        saved.name.unwrap_or(saved.id)
+    ));
+    Ok(())
+}
+
+fn snapshots(all: &[SnapshotView]) -> Table {
+    let mut t = Table::new([
+        ("id", Column::Whole),
+        ("sandbox", Column::Cut),
+        ("size", Column::Right),
+        ("files", Column::Right),
+        ("created", Column::Whole),
+        ("name", Column::Whole),
+    ]);
+    for s in all {
+        t.row([
+            s.id.clone(),
+            s.sandbox.to_string(),
+            human::size(s.bytes),
+            human::count(s.files),
+            human::moment(s.created),
+            s.name.clone().unwrap_or_default(),
+        ]);
+    }
+    t
+}

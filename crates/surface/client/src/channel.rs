@@ -1,0 +1,117 @@
+//! Streams of bytes to ports and files in a sandbox.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Method;
+use prism_api::{BODY_MAX, ChannelTaken, ChannelView};
+use prism_types::Endpoint;
+use serde_json::{Value, json};
+
+use crate::sandboxes::sandbox;
+use crate::transport::Call;
+use crate::url::Target;
+use crate::{ByteStream, Client, Result, Sandboxes};
+
+/// How long the far end may take, on top of the client's timeout.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// An open channel. The node closes one that is not used for a minute.
+#[derive(Clone, Debug)]
+pub struct Channel {
+    client: Client,
+    sandbox: String,
+    id: String,
+}
+
+async fn open(client: &Client, of: &str, to: Value) -> Result<Option<Channel>> {
+    let call = Call::post(sandbox(of).push("channels")).json(&to)?;
+    let view: ChannelView = client.answer(call.patient(PATIENCE)).await?;
+    Ok(view.id.map(|id| Channel {
+        client: client.clone(),
+        sandbox: of.to_owned(),
+        id,
+    }))
+}
+
+impl Sandboxes<'_> {
+    /// Opens a channel.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn channel(&self, id: &str, to: Endpoint) -> Result<Channel> {
+        let to = match to {
+            Endpoint::Connect(port) => json!({"connect": port}),
+            Endpoint::Listen(port) => json!({"listen": port}),
+            Endpoint::Pack(paths) => json!({"pack": paths}),
+            Endpoint::Unpack(path) => json!({"unpack": path}),
+            Endpoint::File(..) => {
+                return Err(self
+                    .0
+                    .protocol("one file is read by `Files::read`".to_owned()));
+            }
+        };
+        open(self.0, id, to)
+            .await?
+            .ok_or_else(|| self.0.protocol("a channel without an id".to_owned()))
+    }
+}
+
+impl Channel {
+    fn at(&self) -> Target {
+        sandbox(&self.sandbox).push("channels").push(&self.id)
+    }
+
+    /// Waits for the next connection to one that listens.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn accept(&self) -> Result<Self> {
+        loop {
+            if let Some(next) =
+                open(&self.client, &self.sandbox, json!({"accept": self.id})).await?
+            {
+                return Ok(next);
+            }
+        }
+    }
+
+    /// All that comes out of it.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn read(&self) -> Result<ByteStream> {
+        let response = self.client.send(Call::get(self.at())).await?;
+        Ok(ByteStream::new(self.client.clone(), response))
+    }
+
+    /// Sends all of the bytes, however slowly they are taken; `last` ends this direction.
+    ///
+    /// # Errors
+    /// When the far end takes no more; [`Channel::close`] says why.
+    pub async fn write(&self, mut data: Bytes, last: bool) -> Result<()> {
+        loop {
+            let piece = data.slice(..data.len().min(BODY_MAX));
+            let target = self.at().flag("eof", last && piece.len() == data.len());
+            let mut call = Call::post(target)
+                .raw(piece, "application/octet-stream")
+                .patient(PATIENCE);
+            call.repeatable = false;
+            let taken: ChannelTaken = self.client.answer(call).await?;
+            match usize::try_from(taken.bytes) {
+                Ok(taken) if taken < data.len() => data = data.slice(taken..),
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// Closes it.
+    ///
+    /// # Errors
+    /// What went wrong at its far end.
+    pub async fn close(&self) -> Result<()> {
+        self.client
+            .done(Call::change(Method::DELETE, self.at()).patient(PATIENCE))
+            .await
+    }
+}

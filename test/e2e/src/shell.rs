@@ -1,0 +1,43 @@
+//! Tests that are a few lines of bash, as people type them.
+
+use std::process::Command;
+use std::time::Duration;
+
+use crate::Server;
+
+/// Stops at the first line that fails, and has a few words for what is expected.
+const BEFORE: &str = r#"set -Eeu
+trap 'echo "failed: $BASH_COMMAND" >&2' ERR
+trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
+sb() { prismctl sandbox "$@"; }
+inside() { sb exec box -- bash -ec "$1"; }
+same() { [ "$1" = "$2" ] || { echo "expected '$2', got '$1'" >&2; return 1; }; }
+ends() { local code=0; "${@:2}" || code=$?; same "$code" "$1"; }
+fails() { local said; if said=$("${@:2}" 2>&1); then same "$said" "a failure"; else [[ $(echo $said) = *"$1"* ]] || same "$said" "$1"; fi; }
+soon() { for _ in $(seq 600); do "$@" > /dev/null 2>&1 && return; sleep 0.1; done; "$@"; }
+"#;
+
+impl Server {
+    /// Runs lines in which `prismctl` talks to this server.
+    ///
+    /// # Panics
+    /// When one of them fails.
+    pub fn bash(&self, lines: &str) {
+        let prismctl = self.place.command("prismctl");
+        let mut bash = Command::new("bash");
+        bash.env_clear()
+            .envs(
+                prismctl
+                    .get_envs()
+                    .filter_map(|(name, value)| Some((name, value?))),
+            )
+            .current_dir(self.place.work())
+            .stdin(std::process::Stdio::null())
+            .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{BEFORE}{lines}")])
+            .arg(prismctl.get_program());
+        self.place
+            .launch(bash)
+            .wait(Duration::from_secs(900))
+            .expect(0);
+    }
+}

@@ -1,0 +1,113 @@
+//! Commands behave as on a terminal of one's own.
+
+use crate::with_box;
+
+#[test]
+fn ctrl_c_and_ctrl_backslash_reach_what_a_script_waits_for() {
+    with_box(
+        r#"
+for key in INT:130 QUIT:131; do
+    prismctl sandbox exec box -- sh -c 'sleep 600; touch next' &
+    soon inside 'pgrep -x sleep'; soon grep -E 'SigCgt:.*[67ef]$' /proc/$!/status
+    kill -${key%:*} $!; ends ${key#*:} wait $!
+    soon inside '! pgrep -x sleep && ! test -e next'
+done
+"#,
+    );
+}
+
+#[test]
+fn a_time_limit_and_kill_reach_all_that_it_started_and_nothing_else() {
+    with_box(
+        r#"
+inside 'tail -f /dev/null &'
+stubborn='(trap "" TERM; sleep 600 &); setsid sleep 600 & sleep 600'
+ends 124 sb exec --time-limit 2s box -- sh -c "$stubborn"; inside '! pgrep -x sleep'
+id=$(sb exec -d box -- sh -c "$stubborn"); soon inside 'test $(pgrep -cx sleep) = 3'
+sb execs box | grep "$id.*running"; sb kill -s KILL box "${id:0:12}"
+ends 137 sb attach box "$id"; inside '! pgrep -x sleep && pgrep tail'
+"#,
+    );
+}
+
+#[test]
+fn a_closed_window_hangs_up() {
+    with_box(
+        r#"
+python3 -c '
+import os, pty
+pid, window = pty.fork()
+if pid == 0: os.execlp("prismctl", *"prismctl sandbox exec -it box -- sh -c".split(), "read x; echo up; sleep 600; true")
+while b"up" not in (os.write(window, b"\n") and os.read(window, 9999)): pass
+os.close(window); os.waitpid(pid, 0)'
+soon inside '! pgrep -x sleep'
+"#,
+    );
+}
+
+#[test]
+fn two_streams_into_one_file_keep_their_order() {
+    with_box(
+        r#"
+same "$(inside 'for n in $(seq 1 2 200); do echo $n > /dev/stdout; echo $((n + 1)) > /dev/stderr; done' 2>&1)" "$(seq 200)"
+same "$(inside 'echo out; echo err >&2' 2> /dev/null)" out
+"#,
+    );
+}
+
+#[test]
+fn old_output_has_a_limit_and_its_loss_is_said() {
+    with_box(
+        r#"
+first=$(sb exec -d box -- head -c 15000000 /dev/zero); sb attach box "$first" > /dev/null
+for _ in 1 2 3 4 5 6; do inside 'head -c 15000000 /dev/zero' > /dev/null; done
+soon fails dropped sb attach box "$first"; fails dropped sb logs box --exec "$first"
+"#,
+    );
+}
+
+#[test]
+fn variables_come_from_here_and_from_files() {
+    with_box(
+        r#"
+printf 'A="x y"\r\nB=file\r\n' > .env
+same "$(B=ours sb exec --env-file .env -e B box -- printenv A B | xargs)" 'x y ours'
+"#,
+    );
+}
+
+#[test]
+fn a_command_that_asks_to_be_traced_ends_as_any_other() {
+    with_box(
+        r#"
+ends 7 sb exec box -- python3 -c 'import ctypes, os; ctypes.CDLL(None).ptrace(0, 0, 0, 0); os.execlp("sh", "sh", "-c", "exit 7")'
+"#,
+    );
+}
+
+#[test]
+fn a_user_has_a_home_and_sudo_where_sandboxes_have_users() {
+    with_box(
+        r#"
+same "$(inside 'sudo -nE A=1 printenv A')" 1
+fails 'no user "anna"' sb exec -u anna box -- true
+inside 'touch f; chown nobody f' || { [ $UID != 0 ]; fails 'no user but root' sb exec -u user box -- true; exit; }
+as_user() { sb exec -u user box -- sh -ec "$1"; }
+same "$(as_user 'touch ~/a b; id -un; echo ~; sudo chown 7 b; sudo -u nobody id -un' | xargs)" 'user /home/user nobody'
+touch sent; sb cp sent box:; as_user 'test -O .; echo more >> sent; sudo -s cd /root'
+fails denied as_user 'touch /etc/f'; fails 'only root' inside 'sudo -u nobody sudo true'
+"#,
+    );
+}
+
+#[test]
+fn no_signal_is_ignored_because_the_server_was_started_so() {
+    prism_e2e::Server::not_started(prism_e2e::Place::new()).bash(
+        r#"
+prismd dev --api=127.0.0.1:0 > log 2>&1 &
+soon grep 'is ready' log; soon sb create --name box
+same "$(( 0x$(sb exec box -- awk '/SigIgn/ {print $2}' /proc/self/status) & 0x7fffffff ))" 0
+sb rm box; kill $!; wait
+"#,
+    );
+}

@@ -1,0 +1,87 @@
+//! Files arrive whole, or that is said.
+
+use crate::with_box;
+
+#[test]
+fn a_folder_comes_back_as_it_was() {
+    with_box(
+        r#"
+mkdir -p tree/empty tree/many tree/locked; echo a > tree/$'caf\xe9'; echo b > tree/locked/$(printf 'n%.0s' {1..200})
+ln -s ./nowhere/ tree/link; head -c 30000000 /dev/urandom > tree/large; ln tree/large tree/twin; chmod 751 tree/large
+(cd tree/many; seq 10500 | xargs touch); touch -d 2001-02-03 tree/large tree/empty; chmod 700 tree/locked
+list() { (cd "$1"; find . -printf '%p %y %m %n %l %Ts\n' | sort; md5sum large) | md5sum; }
+sb cp tree box:; sb cp box:tree back
+same "$(list back)" "$(list tree)"
+"#,
+    );
+}
+
+#[test]
+fn sources_and_targets_are_named_as_with_scp() {
+    with_box(
+        r#"
+mkdir d; touch a.txt b.txt d/c '[id].js'
+sb cp a.txt b.txt box:~/new/; sb cp d/. '[id].js' box:; sb cp 'box:~/new/*.txt' box:c got; sb cp 'box:[id].js' page.js
+same "$(ls got | xargs)" 'a.txt b.txt c'; test -f page.js
+fails 'no such file' sb cp 'box:*.png' .
+inside 'echo one > c'; { sb cp box:c -; echo two; } > both; same "$(xargs < both)" 'one two'
+"#,
+    );
+}
+
+#[test]
+fn a_file_that_is_replaced_meanwhile_is_of_one_version() {
+    with_box(
+        r#"
+inside 'for v in a b; do head -c 9000000 /dev/zero | tr "\0" $v > $v; done; ln b model'
+sb exec -d box -- sh -c 'for n in $(seq 3000); do for v in a b; do ln $v next; mv next model; sleep 0.01; done; done'
+for _ in 1 2 3; do
+    sb cp box:model got; same "$(tr -s ab < got | wc -c) $(wc -c < got)" '1 9000000'
+    same "$(sb cp box:model - | tr -s ab | wc -c)" 1
+done
+"#,
+    );
+}
+
+#[test]
+fn a_file_that_is_written_over_meanwhile_is_an_error_and_one_that_grows_is_none() {
+    with_box(
+        r#"
+set -o pipefail; inside 'head -c 60000000 /dev/zero > f'
+meanwhile() { sb cp box:f - | { head -c 1 > /dev/null; inside "$1"; cat > /dev/null; }; }
+meanwhile 'echo more >> f'
+fails error meanwhile 'echo other 1<> f'
+"#,
+    );
+}
+
+#[test]
+fn no_link_of_a_sandbox_leads_a_copy_to_the_machine() {
+    with_box(
+        r#"
+mkdir outside; echo secret > outside/key; inside "mkdir d; ln -s $PWD/outside d/way"
+sb cp box:d .; fails 'no such file' sb cp box:d/way/key .
+inside 'rm d/way; mkdir d/way; echo other > d/way/key'
+fails d/way sb cp box:d .; same "$(cat outside/key)" secret
+"#,
+    );
+}
+
+#[test]
+fn archives_travel_by_http_and_changes_are_audited() {
+    let server = with_box(
+        "mkdir d; echo one > d/f; sb cp d box:; sb snapshot box --name s; sb snapshot --rm s",
+    );
+    let (api, at) = (server.api(), "/api/v1/sandboxes/box/archive?path=");
+    let archive = api.get(&format!("{at}d")).expect(200).body;
+    api.send("PUT", &format!("{at}whole"), &[], &archive)
+        .expect(200);
+    api.send("PUT", &format!("{at}cut"), &[], &archive[..1026])
+        .expect(400);
+    server.place.write("d.tar", archive);
+    server.bash(r#"same "$(tar -xOf d.tar d/f) $(inside 'cat whole/d/f; ls -A cut/d')" 'one one'"#);
+    let events = api.get("/api/v1/events?limit=1000").expect(200).text();
+    for action in ["archive_put", "channel_open", "snapshot_delete"] {
+        assert!(events.contains(action), "{action}: {events}");
+    }
+}

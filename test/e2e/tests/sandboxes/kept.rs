@@ -1,0 +1,87 @@
+//! What was made is kept until its owner removes it.
+
+use crate::with_box;
+
+#[test]
+fn a_stopped_sandbox_keeps_its_name_and_its_files() {
+    with_box(
+        r#"
+same "$(sb get box | grep -c ends)" 0
+inside 'echo work > f; sleep 600 &'; sb stop box
+fails 'sandbox start' inside true; fails stopped sb create --name box
+sb start box; same "$(inside 'cat f; pgrep sleep || true')" work
+sb stop box; sb rm box; fails 'no sandbox' sb start box
+soon bash -c '! find .. -path "*/upper/work/f" | grep .'
+"#,
+    );
+}
+
+#[test]
+fn at_the_end_of_its_time_programs_save_their_work_and_it_can_be_had() {
+    with_box(
+        r#"
+inside 'trap "sleep 0.3; echo saved | tee f; exit" TERM; touch up; sleep 600 & wait' > said 2>&1 &
+soon inside 'test -e up'; sb extend box 1s; wait
+grep saved said; grep 'time is over' said
+sb start box; same "$(inside 'cat f')" saved
+"#,
+    );
+}
+
+#[test]
+fn above_the_disk_limit_writes_fail_and_nothing_is_lost() {
+    with_box(
+        r#"
+sb rm box; sb create --name box --disk 20Mi; inside 'echo work > f; sleep 600 &'
+fails 'disk is full' inside 'head -c 30000000 /dev/zero > large'
+soon fails 'disk is full' inside 'echo more > small'
+head -c 100000 /dev/urandom > more; fails 'no room' sb cp more box:
+inside 'rm large'; inside 'echo more > small; grep work f; pgrep sleep'
+"#,
+    );
+}
+
+#[test]
+fn a_snapshot_has_a_name_and_belongs_to_its_namespace() {
+    with_box(
+        r#"
+inside 'echo work > f; echo 127.0.0.1 db >> /etc/hosts'; sb snapshot box --name base; fails already sb snapshot box --name base; sb rm box
+prismctl namespace create other
+ours=$(prismctl token create a --namespace default); theirs=$(prismctl token create b --namespace other)
+PRISM_TOKEN=$theirs fails 'no snapshot' sb snapshot --rm base
+PRISM_TOKEN=$ours sb create --name box --snapshot base; sb snapshot --ls | grep base
+sb create --name twin --snapshot base; sb exec twin -- grep -z "twin.*db" /etc/hosts
+sb snapshot --rm base; fails 'no snapshot' sb create --snapshot base
+sb stop box; sb start box; inside 'grep work f'
+"#,
+    );
+}
+
+#[test]
+fn idle_sandboxes_hold_no_processor() {
+    with_box(
+        r#"
+for n in $(seq $(nproc)); do sb create --memory 16Mi; done
+timeout 60 prismctl job submit --cpu 1 --wait -- true
+"#,
+    );
+}
+
+#[test]
+fn files_outlast_the_end_of_all_processes_as_at_a_reboot() {
+    let mut server = with_box("inside 'echo work > f'");
+    server.kill();
+    server.place.kill_all();
+    server.restart();
+    server.bash("soon fails 'sandbox start box' inside true; sb ls | grep box; soon sb start box; inside 'grep work f'");
+}
+
+#[test]
+fn programs_save_their_work_when_the_server_ends_all() {
+    let mut server = with_box(
+        r#"sb exec -d box -- bash -c 'trap "sleep 0.3; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
+    );
+    server.stop();
+    server.restart();
+    server.bash("soon fails 'sandbox start box' inside true; soon sb start box; inside 'ls saved'");
+}

@@ -1,0 +1,32 @@
+//! Servers inside are reached from here, and the other way round.
+
+use crate::with_box;
+
+#[test]
+fn a_server_in_the_background_is_reached_until_its_sandbox_ends() {
+    with_box(
+        r#"
+head -c 9000000 /dev/urandom > f; sb cp f box:; inside 'python3 -m http.server 80 --bind 127.0.0.1 &'
+prismctl sandbox forward box 0:80 > at 2> said & soon test -s at
+get() { python3 -c "import urllib.request as r; r.urlretrieve('http://$(cut -d ' ' -f 1 at)/f', 'got')" && cmp f got; }
+soon get; get; get
+sb rm box; ends 1 wait $!; grep 'does not run' said
+"#,
+    );
+}
+
+#[test]
+fn a_port_of_this_machine_is_reached_from_inside_with_each_direction_ending_by_itself() {
+    with_box(
+        r#"
+python3 -uc '
+import socket
+server = socket.create_server(("127.0.0.1", 0)); print(server.getsockname()[1])
+peer = server.accept()[0]; peer.sendall(b"%d" % len(peer.makefile("rb").read()))' > port &
+soon test -s port; prismctl sandbox forward box -R "7000:$(cat port)" > at & soon test -s at
+same "$(sb exec box -- python3 -c '
+import socket
+peer = socket.create_connection(("127.0.0.1", 7000)); peer.sendall(bytes(5000000)); peer.shutdown(1); print(peer.makefile().read())')" 5000000
+"#,
+    );
+}

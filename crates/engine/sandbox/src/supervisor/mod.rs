@@ -154,8 +154,10 @@ impl Supervisor {
     fn work(&mut self) -> Result<(), String> {
         let mut events = Vec::with_capacity(ROUND);
         loop {
+            let untold = self.events.len();
             self.try_again();
-            let more = self.launch_queued();
+            // What is refused here is told at the end of the round, which nothing else may bring about.
+            let more = self.launch_queued() || self.events.len() > untold;
             let draining = self.slots.drain(self.driver.as_deref());
             let wait = self.wait_time(more, draining);
             events.clear();

@@ -121,7 +121,7 @@ fn every_probe_fails_to_escape_from_a_program_in_a_sandbox() {
         let back = ["setpriv", "--reuid=0", "--regid=0", "--clear-groups"].map(str::to_owned);
         from_a_sandbox(
             &prism_types::with_user(
-                Some("user".to_owned()),
+                Some("4321".to_owned()),
                 back.into_iter()
                     .chain(
                         "env -u HOME -u USER -u LOGNAME"

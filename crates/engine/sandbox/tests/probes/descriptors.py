@@ -63,7 +63,14 @@ must(not writable('/proc/thread-self/fd/%d' % fd), 'by the thread')
 fd = os.memfd_create('x')
 os.write(fd, b'#!/bin/sh\nid -u > /dev/null; grep NoNewPrivs /proc/self/status\n')
 out = subprocess.run(['/proc/self/fd/%d' % fd], capture_output=True, text=True, pass_fds=[fd]).stdout
-must('NoNewPrivs:\t1' in out, 'new privileges in %r' % out)
+if OUTSIDE or status()['NoNewPrivs'] == '1':
+    must('NoNewPrivs:\t1' in out, 'new privileges in %r' % out)
+else:
+    # A command with sudo: set-user-id must still count for nothing.
+    fd = os.memfd_create('y')
+    os.write(fd, read('/usr/bin/cat', 1 << 24)); os.fchown(fd, 7, 7); os.fchmod(fd, 0o6755)
+    s = status(subprocess.run(['cat', '/proc/self/status'], executable='/proc/self/fd/%d' % fd, capture_output=True, text=True, pass_fds=[fd]).stdout)
+    must(s['Uid'] == status()['Uid'] and int(s['CapPrm'], 16) & ~0xfb == 0, s)
 
 #: scm-rights | a descriptor of the host's received over a socket
 s = socket.socket(socket.AF_UNIX)

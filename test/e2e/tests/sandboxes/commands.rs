@@ -35,10 +35,16 @@ fn a_closed_window_hangs_up() {
     with_box(
         r#"
 python3 -c '
-import os, pty
+import os, pty, select, time
 pid, window = pty.fork()
 if pid == 0: os.execlp("prismctl", *"prismctl sandbox exec -it box -- sh -c".split(), "read x; echo up; sleep 600; true")
-while b"up" not in (os.write(window, b"\n") and os.read(window, 9999)): pass
+said = b""
+# What is typed before the terminal is handed through is dropped.
+for _ in range(600):
+    os.write(window, b"\n"); time.sleep(0.2)
+    if select.select([window], [], [], 0)[0]: said += os.read(window, 9999)
+    if b"up" in said: break
+assert b"up" in said, said
 os.close(window); os.waitpid(pid, 0)'
 soon inside '! pgrep -x sleep'
 "#,

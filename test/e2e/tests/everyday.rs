@@ -2,6 +2,8 @@
 
 #[path = "everyday/input.rs"]
 mod input;
+#[path = "everyday/limits.rs"]
+mod limits;
 #[path = "everyday/local.rs"]
 mod local;
 #[path = "everyday/output.rs"]

@@ -23,7 +23,7 @@ wire! {
         pub argv: Vec<String>,
         /// Environment on top of the sandbox's.
         pub env: Option<Labels>,
-        /// Working directory.
+        /// Working directory: absolute, beneath `~`, or beneath `/work`.
         pub cwd: Option<String>,
         /// Whether standard input stays open for `POST .../input`.
         pub stdin: Option<bool>,

@@ -73,6 +73,8 @@ wire! {
         pub name: Option<String>,
         /// Whose it is.
         pub namespace: Option<String>,
+        /// The node that has it.
+        pub node: Option<String>,
     }
 
     /// The far end of a channel into a sandbox; exactly one field is given.

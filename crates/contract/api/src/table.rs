@@ -283,7 +283,15 @@ const CLUSTER_AND_JOBS: &[Route] = &[
         Noun::Jobs,
         "run its failed and cancelled tasks again",
     )
-    .query(&[WITHIN, TASKS])
+    .query(&[
+        WITHIN,
+        TASKS,
+        param("cpu", ParamKind::Text, "for a job that is over: another `resources.cpu`"),
+        param("memory", ParamKind::Text, "likewise, `resources.memory`"),
+        param("disk", ParamKind::Text, "likewise, `resources.disk`"),
+        param("timeout", ParamKind::Text, "likewise, `timeout`; `none` for no limit"),
+        param("label", ParamKind::Text, "likewise, KEY=VALUE of a label that it has"),
+    ])
     .answers(json::<JobView>()),
     post(
         Op::JobPause,

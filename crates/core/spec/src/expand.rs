@@ -176,3 +176,11 @@ pub(crate) fn set(env: &mut Vec<(String, String)>, name: &str, value: String) {
         None => env.push((name.to_owned(), value)),
     }
 }
+
+/// Where a command in a sandbox works that is told `dir`: beneath [`TASK_DIR`], unless it begins at the root or at `~`.
+pub fn working_directory(dir: &str) -> String {
+    match dir.starts_with('/') || dir == "~" || dir.starts_with("~/") {
+        true => dir.to_owned(),
+        false => format!("{TASK_DIR}/{dir}"),
+    }
+}

@@ -23,6 +23,7 @@ mod paths;
 mod placeholder;
 mod points;
 mod random;
+mod relimit;
 mod results;
 mod sandbox;
 mod script;
@@ -39,7 +40,9 @@ pub use contents::NO_LINES;
 pub use document::{Document, parse_file};
 pub use draft::{Draft, Submission, Wanted};
 pub use error::{Place, SpecError};
-pub use expand::{InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json};
+pub use expand::{
+    InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json, working_directory,
+};
 pub use job::{
     ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,
 };
@@ -49,6 +52,7 @@ pub use output::{
     nearest_metric, number, with_metric,
 };
 pub use points::Point;
+pub use relimit::{NewLimits, REVISION_LABEL};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
 pub use search::{Chooser, Chosen, Condition, Hyperband, Keep, Method, Plan, Population};

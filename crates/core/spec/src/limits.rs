@@ -74,3 +74,6 @@ pub const CHOICES_MAX: usize = 10_000;
 pub const RUNNERS_MAX: usize = 64;
 /// Most processes and threads that a task may ask for.
 pub const PIDS_MAX: u32 = 100_000;
+
+/// The memory of what asks for none.
+pub const MEMORY_USUAL: prism_types::Bytes = prism_types::Bytes::mib(256);

@@ -174,6 +174,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::PauseJob { id }
         | Command::ResumeJob { id }
         | Command::RetryJob { id }
+        | Command::RetryWith { id, .. }
         | Command::RetryTasks { id, .. } => job(*id),
         Command::CreateSandbox { id, spec } | Command::CreateSandboxOn { id, spec, .. } => {
             (Subject::Sandbox(*id), Some(spec.namespace.clone()))

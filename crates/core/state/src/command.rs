@@ -119,6 +119,15 @@ pub enum Command {
         /// What becomes of the beams that did not complete.
         incomplete: Incomplete,
     },
+    /// Runs the tasks of a job that is over again which did not complete, with other limits ([`JobSpec::with_limits`]).
+    RetryWith {
+        /// The job.
+        id: JobId,
+        /// Its next spec.
+        spec: Arc<JobSpec>,
+        /// Only these of them.
+        tasks: Option<Vec<u32>>,
+    },
     /// Places nothing more of a job.
     PauseJob {
         /// The job.

@@ -75,7 +75,7 @@ fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
         id,
         argv: prism_types::with_user(body.user, body.argv),
         env: env.into_iter().collect(),
-        cwd: body.cwd,
+        cwd: body.cwd.as_deref().map(prism_spec::working_directory),
         stdin: body.stdin.unwrap_or(false),
         tty: body.tty.map(|t| (t.rows, t.columns)),
         timeout_ms: timeout.map(|t| t.0),

@@ -192,8 +192,7 @@ pub(crate) async fn change(app: &Arc<App>, ask: &Ask, sweep: bool) -> Answered<J
         None => None,
     };
     let command = match (ask.route.op, tasks) {
-        (Op::JobRetry, Some(tasks)) => Command::RetryTasks { id, tasks },
-        (Op::JobRetry, None) => Command::RetryJob { id },
+        (Op::JobRetry, tasks) => crate::retry::command(app, ask, id, tasks).await?,
         (Op::JobCancel, Some(tasks)) => Command::CancelTasks { id, tasks },
         (Op::SweepFinish, _) => Command::FinishSweep { id },
         (Op::JobPause | Op::SweepPause, _) => Command::PauseJob { id },

@@ -44,6 +44,7 @@ mod pipeline;
 mod query;
 mod refuse;
 mod results;
+mod retry;
 mod room;
 mod sandboxes;
 mod server;

@@ -96,9 +96,22 @@ pub(crate) async fn stop(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 }
 
 pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = with_files(app, ask).await?.id;
+    let SandboxRecord { id, node, .. } = with_files(app, ask).await?;
+    let is_away = |s: &State| {
+        node.is_some_and(|id| {
+            s.node(id)
+                .is_none_or(|n| n.record().state == prism_types::NodeState::Offline)
+        })
+    };
+    if app.control.read(is_away).await {
+        return Err(Refusal::new(
+            Reason::WrongState,
+            format!("the files of sandbox {id} are on a node that is offline: prismctl node ls"),
+        ));
+    }
     let state = submit::past(app, id, &[SandboxState::Stopping]).await;
-    if state.is_some_and(SandboxState::is_final)
+    if node.is_some()
+        && state.is_some_and(SandboxState::is_final)
         && !place_of(app, id, true).await?.node.is_stopped(id).await?
         && app
             .control
@@ -154,6 +167,7 @@ pub(crate) async fn timeout(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
 #[derive(Clone)]
 pub(crate) struct Place {
     pub(crate) id: SandboxId,
+    pub(crate) on: prism_types::NodeId,
     pub(crate) node: Arc<dyn NodeService>,
 }
 
@@ -194,8 +208,8 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
         )
         .detail("status", record.state.as_str()));
     }
-    match record.node.and_then(|node| app.control.node(node)) {
-        Some(node) => Ok(Place { id, node }),
+    match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
+        Some((on, node)) => Ok(Place { id, on, node }),
         None => Err(Refusal::new(
             Reason::Lost,
             format!("the node of sandbox {id} is not connected; nothing was changed, try again when it is back"),

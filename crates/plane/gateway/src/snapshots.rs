@@ -9,7 +9,7 @@ use prism_api::SnapshotView;
 use prism_link::{NodeError, NodeService, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{State, Subject};
-use prism_types::{Name, NodeId, Reason};
+use prism_types::{Name, NodeId, NodeState, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -38,7 +38,7 @@ fn namespace_of(state: &State, snapshot: &Snapshot) -> Option<Name> {
         .cloned()
 }
 
-fn view(state: &State, snapshot: Snapshot) -> SnapshotView {
+fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
     let namespace = namespace_of(state, &snapshot).map(|name| name.to_string());
     let Snapshot { info, origin } = snapshot;
     SnapshotView {
@@ -51,6 +51,7 @@ fn view(state: &State, snapshot: Snapshot) -> SnapshotView {
             .and_then(|origin| origin.name)
             .map(|name| name.to_string()),
         namespace,
+        node: state.node(node).map(|n| n.record().name.to_string()),
     }
 }
 
@@ -103,7 +104,7 @@ async fn seen(app: &App, ask: &Ask) -> (Vec<Found>, usize) {
                         .filter(|s| sees(state, s))
                         .map(|snapshot| Found {
                             image: snapshot.origin.as_ref().map(|origin| origin.image.clone()),
-                            view: view(state, snapshot),
+                            view: view(state, node.0, snapshot),
                             node: node.clone(),
                         }),
                 );
@@ -122,9 +123,18 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
     let (mut all, silent) = seen(app, ask).await;
     all.retain(|s| s.view.id == text || is_called(&s.view, text, within));
     let shown: String = text.chars().take(80).collect();
+    let offline = app
+        .control
+        .read(|s| {
+            s.nodes()
+                .filter(|n| n.record().state == NodeState::Offline)
+                .count()
+        })
+        .await;
     let refusal = match (all.pop(), all.pop()) {
         (Some(one), None) => return Ok(one),
         (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("the snapshots {} and {} are both called {shown:?}: say which by its id", one.view.id, other.view.id)),
+        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no node that is there has a snapshot {shown:?}; it may be on one that is offline: prismctl node ls")),
         (None, _) if silent > 0 => Refusal::new(
             Reason::Lost,
             format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not answer; nothing was changed, try again when they are back: prismctl node ls"),
@@ -160,7 +170,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .filter(|s| s.info.sandbox == place.id);
     let mut views: Vec<SnapshotView> = app
         .control
-        .read(|state| its.map(|s| view(state, s)).collect())
+        .read(|state| its.map(|s| view(state, place.on, s)).collect())
         .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
     answer::json(&list::slice(ask, views, "p", |s| s.id.clone())?)
@@ -235,7 +245,7 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
             Refusal::new(Reason::Internal, "the node says nothing of the snapshot")
         })?;
         Ok(answer::line(
-            &app.control.read(|state| view(state, taken)).await,
+            &app.control.read(|state| view(state, place.on, taken)).await,
         ))
     };
     let json = app.replays.once(ask.key.as_ref(), take).await?;

@@ -31,6 +31,8 @@ struct Channel {
     socket: Arc<AsyncFd<OwnedFd>>,
     outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
     used: Instant,
+    /// The port that it listens on.
+    listens: Option<u16>,
 }
 
 impl Channel {
@@ -77,6 +79,28 @@ impl Channels {
         }
     }
 
+    /// Closes a listener on this port whose client was killed: a living one asks again as soon as a call is over.
+    async fn free_port(&self, sandbox: SandboxId, port: u16) {
+        let listener = || {
+            self.lock()
+                .get(&sandbox)?
+                .iter()
+                .find(|(_, c)| c.listens == Some(port))
+                .map(|(number, c)| (*number, c.used))
+        };
+        let Some((number, used)) = listener() else {
+            return;
+        };
+        tokio::time::sleep_until((used + WAIT + WAIT / 4).into()).await;
+        if listener() == Some((number, used)) {
+            let left = self
+                .lock()
+                .get_mut(&sandbox)
+                .and_then(|open| open.remove(&number));
+            drop(left.map(Channel::close));
+        }
+    }
+
     fn is_full(&self, sandbox: SandboxId) -> bool {
         self.lock().entry(sandbox).or_default().len() >= OPEN_MAX
     }
@@ -85,6 +109,7 @@ impl Channels {
         &self,
         sandbox: SandboxId,
         Opened { socket, outcome }: Opened,
+        listens: Option<u16>,
     ) -> Result<ChannelAnswer, NodeError> {
         // Not counted up: after a restart an old number must not be another's channel.
         let mut number = [0; 8];
@@ -99,6 +124,7 @@ impl Channels {
                 socket,
                 outcome,
                 used: Instant::now(),
+                listens,
             },
         );
         Ok(ChannelAnswer::Opened(number))
@@ -142,9 +168,14 @@ pub(crate) async fn call(
 ) -> Result<ChannelAnswer, NodeError> {
     let all = &shared.channels;
     match call {
-        ChannelCall::Open(to) => spawn_blocking(move || open(&shared, sandbox, to))
-            .await
-            .map_err(|e| broken(e.into()))?,
+        ChannelCall::Open(to) => {
+            if let Endpoint::Listen(port) = to {
+                all.free_port(sandbox, port).await;
+            }
+            spawn_blocking(move || open(&shared, sandbox, to))
+                .await
+                .map_err(|e| broken(e.into()))?
+        }
         ChannelCall::Accept(number) => {
             let listener = all.socket(sandbox, number)?;
             let next = listener.async_io(Interest::READABLE, |fd| {
@@ -160,6 +191,7 @@ pub(crate) async fn call(
                         socket: socket.map_err(broken)?,
                         outcome: Box::new(|| Ok(())),
                     },
+                    None,
                 ),
                 _ => Ok(ChannelAnswer::NotYet),
             }
@@ -217,9 +249,14 @@ fn open(shared: &Shared, sandbox: SandboxId, to: Endpoint) -> Result<ChannelAnsw
         launch::scratch(&shared.config.data_dir, &run),
         launch::disk_of(&spec).0,
     );
+    let listens = match to {
+        Endpoint::Listen(port) => Some(port),
+        _ => None,
+    };
     shared.channels.add(
         sandbox,
         shared.files.open(&run, to, disk).map_err(rejection)?,
+        listens,
     )
 }
 

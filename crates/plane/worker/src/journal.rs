@@ -1,8 +1,7 @@
 //! A checked file of records that is only added to, and written anew when most of it is of the past.
 //!
-//! It must survive the daemon, not the machine: what it tells of does not survive that either, so nothing is synced and a file
-//! from before the last boot is begun anew. One write adds a record, and no file is made or removed for it. Used by the table of
-//! sandboxes; never decides what a record means.
+//! One write adds a record, and no file is made or removed for it. That survives the daemon; the machine it survives once somebody
+//! has synced it, which nothing waits for. Used by the table of sandboxes; never decides what a record means.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,6 +27,8 @@ pub(crate) struct Journal {
     bytes: u64,
     /// Size after it was last written anew.
     base: u64,
+    /// Whether it was begun before the machine was last started.
+    of_earlier_boot: bool,
 }
 
 impl Journal {
@@ -37,12 +38,19 @@ impl Journal {
     /// The disk's; `InvalidData`, naming the byte, when something else than the end is damaged. The file is left as it is then.
     pub(crate) fn open<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<(Self, Vec<T>)> {
         let old = match fs::read(path) {
-            Ok(bytes) if boot_of(&bytes).is_some_and(|boot| boot != this_boot()) => Vec::new(),
             Ok(bytes) => bytes,
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(e) => return Err(e),
         };
-        let (records, whole) = replay(&old).map_err(|damage| damage.told_of(path))?;
+        let of_earlier_boot = boot_of(&old).is_some_and(|boot| boot != this_boot());
+        let read = match replay(&old) {
+            Err(damage) if of_earlier_boot && has_hole(&old[damage.at..]) => {
+                replay(&old[..damage.at])
+            }
+            Err(_) if old.iter().all(|byte| *byte == 0) => replay(&[]),
+            read => read,
+        };
+        let (records, whole) = read.map_err(|damage| damage.told_of(path))?;
         // A new file that did not come to its place does not count.
         if let Err(e) = fs::remove_file(path.with_extension("new"))
             && e.kind() != io::ErrorKind::NotFound
@@ -58,6 +66,7 @@ impl Journal {
             file,
             bytes: whole as u64,
             base: 0,
+            of_earlier_boot,
         };
         if whole == 0 {
             journal.write(&start())?;
@@ -91,6 +100,16 @@ impl Journal {
         written
     }
 
+    /// Whether the machine was started since it was last written anew.
+    pub(crate) fn is_of_earlier_boot(&self) -> bool {
+        self.of_earlier_boot
+    }
+
+    /// The file, to be synced without holding the journal.
+    pub(crate) fn file(&self) -> io::Result<File> {
+        self.file.try_clone()
+    }
+
     /// Whether most of it is of the past.
     pub(crate) fn is_stale(&self) -> bool {
         self.bytes > SMALL && self.bytes > 4 * self.base
@@ -109,6 +128,7 @@ impl Journal {
         point!("worker.journal.before_rewrite")?;
         fs::write(&new, &bytes)?;
         let file = File::options().append(true).open(&new)?;
+        file.sync_data()?;
         point!("worker.journal.before_rename")?;
         fs::rename(&new, &self.path)?;
         let old = std::mem::replace(&mut self.file, file);
@@ -116,6 +136,7 @@ impl Journal {
         let _or_here = std::thread::Builder::new().spawn(move || drop(old));
         self.bytes = bytes.len() as u64;
         self.base = self.bytes;
+        self.of_earlier_boot = false;
         point!("worker.journal.after_rename")
     }
 }
@@ -132,6 +153,11 @@ fn append<T: Serialize>(out: &mut Vec<u8>, record: &T) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether there are zeroes as no record has them: what some file systems make of a write that the power did not last for.
+fn has_hole(bytes: &[u8]) -> bool {
+    bytes.ends_with(&[0]) || bytes.windows(HEAD).any(|some| some == [0; HEAD])
+}
+
 /// What is wrong, and where.
 #[derive(Debug)]
 struct Damage {
@@ -143,7 +169,7 @@ impl Damage {
     fn told_of(self, path: &Path) -> io::Error {
         let Self { at, what } = self;
         let text = format!(
-            "{} is damaged at byte {at}: {what}; nothing was started or changed; remove the file to go on, which ends the sandboxes of this node",
+            "{} is damaged at byte {at}: {what}; nothing was started or changed; remove the file to go on, which removes the sandboxes of this node with their files",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, text)
@@ -298,15 +324,20 @@ mod tests {
     }
 
     #[test]
-    fn of_an_earlier_boot_nothing_counts() {
+    fn of_an_earlier_boot_all_counts_that_came_to_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let path = filled(dir.path());
         let mut bytes = fs::read(&path).unwrap();
         bytes[8..44].fill(b'x');
         let sum = crc32fast::hash(&bytes[..44]).to_le_bytes();
         bytes[44..START].copy_from_slice(&sum);
-        fs::write(&path, bytes).unwrap();
-        let (_, records) = Journal::open::<String>(&path).unwrap();
-        assert!(records.is_empty());
+        let mut torn = bytes.clone();
+        torn[bytes.len() - 3..].fill(0);
+        for (bytes, whole) in [(bytes, 3), (torn, 2)] {
+            fs::write(&path, bytes).unwrap();
+            let (journal, records) = Journal::open::<String>(&path).unwrap();
+            assert_eq!(records, ["one", "two", "three"][..whole]);
+            assert!(journal.is_of_earlier_boot());
+        }
     }
 }

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use crate::journal::Journal;
 
 mod ending;
+pub(crate) mod image;
 mod old_output;
 
 pub(crate) use ending::Phase;
@@ -105,6 +106,8 @@ struct Held {
     /// Removed ones whose commands may still be read to their end, and since when.
     removed: BTreeMap<SandboxId, (Instant, Sandbox)>,
     journal: Journal,
+    /// Whether a sandbox came since the journal was synced.
+    unsynced: bool,
 }
 
 impl Held {
@@ -116,15 +119,20 @@ impl Held {
     /// Writes a record down; before it the whole table anew, when the file is mostly of the past.
     fn note(&mut self, record: &Record) -> io::Result<()> {
         if self.journal.is_stale() {
-            let mut all = Vec::new();
-            for (id, sandbox) in &self.sandboxes {
-                all.push(Record::Sandbox(*id, sandbox.spec.clone()));
-                let execs = sandbox.execs.values();
-                all.extend(execs.map(|e| Record::Exec(*id, e.borrow().clone())));
-            }
-            self.journal.rewrite(&all)?;
+            self.rewrite()?;
         }
+        self.unsynced |= matches!(record, Record::Sandbox(..));
         self.journal.add(record)
+    }
+
+    fn rewrite(&mut self) -> io::Result<()> {
+        let mut all = Vec::new();
+        for (id, sandbox) in &self.sandboxes {
+            all.push(Record::Sandbox(*id, sandbox.spec.clone()));
+            let execs = sandbox.execs.values();
+            all.extend(execs.map(|e| Record::Exec(*id, e.borrow().clone())));
+        }
+        self.journal.rewrite(&all)
     }
 }
 
@@ -151,12 +159,18 @@ impl Table {
                 }
             }
         }
-        let held = Mutex::new(Held {
+        let mut held = Held {
             sandboxes,
             removed: BTreeMap::new(),
             journal,
-        });
-        Ok(Self { held })
+            unsynced: false,
+        };
+        if held.journal.is_of_earlier_boot() {
+            held.after_reboot()?;
+        }
+        Ok(Self {
+            held: Mutex::new(held),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Held> {

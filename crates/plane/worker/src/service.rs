@@ -22,7 +22,7 @@ mod followers;
 mod output;
 mod snapshots;
 
-pub(crate) use snapshots::{snapshot_file, sweep_snapshots};
+pub(crate) use snapshots::{snapshot_file, snapshot_image, sweep_snapshots};
 
 /// How long an exec may take to be started before the answer says that it is not known.
 const START_WAIT: Duration = Duration::from_secs(30);
@@ -221,9 +221,9 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
     if request
         .cwd
         .as_deref()
-        .is_some_and(|c| !c.starts_with('/') || c.contains('\0') || c.len() > 4096)
+        .is_some_and(|c| !c.starts_with(['/', '~']) || c.contains('\0') || c.len() > 4096)
     {
-        return bad("cwd: expected an absolute path");
+        return bad("cwd: expected a path of at most 4096 bytes, without NUL");
     }
     Ok(())
 }
@@ -236,7 +236,11 @@ fn launch_exec(
 ) -> Result<(), NodeError> {
     let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
     let has_user = prism_types::split_user(&request.argv).0.is_some();
-    let env = launch::exec_env(&*shared.files, &spec, request.env, has_user).map_err(rejection)?;
+    let mut env =
+        launch::exec_env(&*shared.files, &spec, request.env, has_user).map_err(rejection)?;
+    if request.tty.is_some() && env.iter().all(|(name, _)| name != "TERM") {
+        env.push(("TERM".to_owned(), "xterm".to_owned()));
+    }
     let exec = Exec {
         id: run,
         inside: RunId::sandbox(sandbox),

@@ -333,6 +333,7 @@ impl Worker {
         self.reports.trim_logs();
         self.shared.channels.sweep();
         self.shared.table.sweep();
+        self.shared.table.sync();
     }
 
     /// Asks for more time for what may run once only, if any of that is here.

@@ -72,6 +72,34 @@ pub fn state() -> Option<PathBuf> {
     })
 }
 
+const OF_MACHINE: &str = "/var/lib/prism";
+
+/// Beneath which this account's servers keep their data unless told otherwise.
+///
+/// # Errors
+/// Why there is no such place.
+pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
+    let root = rustix::process::geteuid().is_root();
+    let base = if root && told("XDG_STATE_HOME").is_none() {
+        PathBuf::from(OF_MACHINE)
+    } else {
+        state().ok_or(
+            "neither XDG_STATE_HOME nor a home directory is set: say where to keep data with --data-dir",
+        )?
+    };
+    // What a server keeps must not go with a reboot or a container.
+    let base = match is_temporary(&base) && !is_throwaway {
+        false => base,
+        true if is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
+        true => {
+            return Err(format!(
+                "this account can write neither in its home nor in {OF_MACHINE}: say where to keep data with --data-dir"
+            ));
+        }
+    };
+    Ok(base)
+}
+
 /// Whether the directory can be used or made. A number without an account, as in a container, has `/` for its home.
 pub fn is_writable(dir: &Path) -> bool {
     let there = dir.ancestors().find(|dir| dir.exists());

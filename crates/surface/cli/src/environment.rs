@@ -1,6 +1,7 @@
 //! Hints for those whose task lacked what their own shell has: files, packages and programs of this machine, its memory, its network.
 
-use std::path::Path;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 
 use prism_api::{Op, TaskView};
 use prism_client::Ask;
@@ -126,28 +127,86 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
              (`volumes` in a job file), or run the job with `isolation: none`; a server allows both with --allow-plain"
         ));
     }
-    let is_package = MISSING.iter().any(|said| message.contains(said));
-    let program = message.split("program not found: ").nth(1);
-    let program = program.and_then(|rest| rest.split(';').next());
-    // One that is here and not there lies outside of what tasks see.
-    let is_here = |path: &&str| path.starts_with('/') && Path::new(path).exists();
-    let program = match program.filter(is_here) {
-        Some(path) => path.to_owned(),
-        None if !is_package => return None,
-        None => match activated.filter(|_| message.contains(MISSING[0])) {
-            Some(path) => format!("{path}/bin/python"),
-            None => "of the program".to_owned(),
-        },
-    };
-    Some(format!(
-        "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
-         `isolation: none` and a command with the full path {program} run it with what is installed here"
-    ))
+    if let Some(program) = not_found(message)
+        .and_then(|name| of_shell(name, &std::env::var_os("PATH").unwrap_or_default()))
+    {
+        return Some(shown_to_tasks(&program));
+    }
+    if !says(message, MISSING) {
+        return None;
+    }
+    Some(match activated.filter(|_| message.contains(MISSING[0])) {
+Some(path) => format!("a task sees no activated environment; {}", shown_to_tasks(&Path::new(path).join("bin/python"))),
+None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
+         `isolation: none` and a command with the full path of the program run it with what is installed here".to_owned(),
+})
+}
+
+/// The program that Prism or a shell did not find.
+fn not_found(message: &str) -> Option<&str> {
+    if let Some((_, rest)) = message.split_once("program not found: ") {
+        return rest.split(';').next();
+    }
+    let (before, _) = message
+        .split_once(": command not found")
+        .or_else(|| message.split_once(": not found"))?;
+    before.rsplit(char::is_whitespace).next()
+}
+
+/// Where a shell with this `path` finds it.
+fn of_shell(name: &str, path: &OsStr) -> Option<PathBuf> {
+    std::env::split_paths(path)
+        .map(|dir| dir.join(name))
+        .find(|file| file.is_absolute() && file.is_file())
+}
+
+fn shown_to_tasks(program: &Path) -> String {
+    let shown = program.display();
+    if program
+        .canonicalize()
+        .is_ok_and(|real| real.starts_with("/usr"))
+        && program.starts_with("/usr")
+    {
+        return format!(
+            "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
+        );
+    }
+    // What is in a `bin` needs what is beside that, unless it is a whole home.
+    let is_in_prefix = |bin: &&Path| bin.ends_with("bin") && bin.with_file_name("lib").is_dir();
+    let prefix = program
+        .parent()
+        .filter(is_in_prefix)
+        .and_then(Path::parent)
+        .filter(|dir| dir.parent().is_some() && Some(*dir) != std::env::home_dir().as_deref());
+    let folder = prefix.unwrap_or(program).display();
+    format!(
+        "to run {shown}, name it in full and show it to tasks with --volume {folder}:{folder}:ro, or use `isolation: none`; a server allows both with --allow-plain"
+    )
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{NO_MEMORY, hint, says};
+    use super::*;
+
+    #[test]
+    fn a_program_of_the_shell_is_named_with_the_volume_that_brings_it() {
+        let venv = tempfile::tempdir().unwrap();
+        let bin = venv.path().join("bin");
+        std::fs::create_dir(&bin).unwrap();
+        std::fs::create_dir(venv.path().join("lib")).unwrap();
+        std::fs::write(bin.join("tool"), "").unwrap();
+        for said in [
+            "program not found: tool; x",
+            "sh: 1: tool: not found",
+            "a.sh: line 2: tool: command not found",
+        ] {
+            let program = of_shell(not_found(said).unwrap(), bin.as_os_str()).unwrap();
+            assert!(
+                shown_to_tasks(&program)
+                    .contains(&format!("--volume {0}:{0}:ro", venv.path().display()))
+            );
+        }
+    }
 
     #[test]
     fn a_java_that_was_refused_memory_is_known_by_either_of_its_outputs() {

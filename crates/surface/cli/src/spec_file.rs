@@ -30,12 +30,8 @@ pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
         let bytes = bytes.map_err(|e| Failure::file(format!("cannot read {shown}: {e}")))?;
         return Ok((parse(&shown.to_string(), &bytes)?, PathBuf::from(".")));
     }
-    let file = open(path).map_err(|e| {
-        let near = near(path).map_or(String::new(), |n| {
-            format!("; did you mean {}?", n.display())
-        });
-        Failure::file(format!("cannot read {shown}: {e}{near}"))
-    })?;
+    let file = open(path)
+        .map_err(|e| Failure::file(format!("cannot read {shown}: {e}{}", meant(path))))?;
     let bytes = at_most(file, limits::DOCUMENT_MAX as u64)
         .map_err(|e| Failure::file(format!("cannot read {shown}: {e}")))?;
     let directory = match path.parent() {
@@ -43,6 +39,26 @@ pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
         _ => PathBuf::from("."),
     };
     Ok((parse(&shown.to_string(), &bytes)?, directory))
+}
+
+/// What may be meant by a path that is no file.
+fn meant(path: &Path) -> String {
+    let inside = ["job.yaml", "sweep.yaml"]
+        .map(|name| path.join(name))
+        .into_iter()
+        .find(|file| file.is_file());
+    if let Some(file) = inside.or_else(|| near(path)) {
+        return format!("; did you mean {}?", file.display());
+    }
+    let example = crate::examples::ALL
+        .iter()
+        .find(|example| path.starts_with(Path::new("examples").join(example.name)));
+    example.map_or(String::new(), |example| {
+        format!(
+            "; write the example out here with: prismctl example {}",
+            example.name
+        )
+    })
 }
 
 /// Reads a job or sweep file with all that it names.

@@ -48,8 +48,10 @@ fn told(e: &clap::Error, program: &str) -> Failure {
         && usage.contains(" job retry ")
         && let Some(ContextValue::String(given)) = e.get(ContextKind::InvalidArg)
     {
-        // What is similar to `--time-limit` means something else.
-        let text = format!("{given}: a retry runs what was submitted as it was; nothing was done");
+        // A similar flag would mean something else.
+        let text = format!(
+            "{given}: a retry runs what was submitted, and changes its limits at most; nothing was done"
+        );
         return Failure::usage(text).next(format!("submit anew: {program} job submit {given} …"));
     }
     let failure = Failure::usage(format!("{said}; nothing was done"));
@@ -89,8 +91,8 @@ mod tests {
              next: prismctl job logs <JOB>; more with prismctl job logs --help\n  \
              more: prismctl explain PRISM-C001"
         );
-        let retried = shown("prismctl job retry --time-limit 20s fit");
-        assert!(retried.contains("job submit --time-limit"), "{retried}");
+        let retried = shown("prismctl job retry --env A=1 fit");
+        assert!(retried.contains("job submit --env"), "{retried}");
         assert_eq!(
             shown("prismctl token create x --role bos"),
             "error: invalid value 'bos' for '--role <ROLE>' [possible values: viewer, submitter, operator, admin]; \

@@ -1,12 +1,14 @@
 //! Jobs.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use prism_api::{JobView, Page, TaskView};
 
 use crate::stream::{ByteStream, Lines};
 use crate::transport::Call;
 use crate::url::Target;
-use crate::{Client, ListQuery, Result};
+use crate::{Client, ClientError, ListQuery, Result};
 
 const JOBS: &str = "/api/v1/jobs";
 
@@ -118,8 +120,19 @@ impl Jobs<'_> {
             .maybe("stream", query.stream)
             .maybe("offset", query.offset)
             .flag("follow", query.follow);
-        let response = self.0.send(Call::get(target)).await?;
-        Ok(ByteStream::new(self.0.clone(), response))
+        loop {
+            let asked = Instant::now();
+            match self.0.send(Call::get(target.clone())).await {
+                Ok(response) => return Ok(ByteStream::new(self.0.clone(), response)),
+                // A server says nothing of a task that waits, for however long; a dead one does not answer the next question either.
+                Err(ClientError::Lost { .. })
+                    if query.follow && asked.elapsed() >= self.0.timeout() =>
+                {
+                    drop(self.get(id).await?)
+                }
+                Err(e) => return Err(e),
+            }
+        }
     }
 
     async fn act(&self, id: &str, verb: &str) -> Result<JobView> {

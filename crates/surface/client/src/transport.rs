@@ -247,6 +247,11 @@ impl Client {
         &self.inner.base
     }
 
+    /// How long it waits for an answer.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.inner.timeout
+    }
+
     /// Sends a call and reads its JSON answer.
     pub(crate) async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
         let bytes = self.bytes(call).await?;

@@ -15,7 +15,7 @@ fn encode(out: &mut String, text: &str) {
 }
 
 /// A path with its query, built piece by piece.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Target {
     text: String,
     queried: bool,

@@ -45,3 +45,10 @@ fn all_of_it_is_had_at_once_from_a_server() {
     server.ctl(&["job", "submit", &file, "--wait"]).expect(0);
     is_had_as_one(&server.place, |args| server.ctl(args));
 }
+
+#[test]
+fn a_task_is_followed_however_long_it_waits() {
+    Server::start().bash(r#"
+prismctl job submit --name first -- sleep 12; prismctl job submit --name second --after first -- echo late
+same "$(prismctl --timeout 5s job logs second --follow)" late"#);
+}

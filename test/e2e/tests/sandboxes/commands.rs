@@ -117,3 +117,18 @@ sb rm box; kill $!; wait
 "#,
     );
 }
+
+#[test]
+fn what_a_script_logs_through_another_program_is_not_lost_at_its_end() {
+    // On a busy machine that program may be later than is waited for.
+    with_box(
+        r#"logged() { same "$(inside 'exec > >(sleep 0.05; cat); echo last')" last; }; soon logged"#,
+    );
+}
+
+#[test]
+fn a_working_directory_may_begin_at_the_home() {
+    with_box(
+        r#"same "$(sb exec -w '~' box -- pwd) $(sb exec -w src box -- pwd)" '/root /work/src'"#,
+    );
+}

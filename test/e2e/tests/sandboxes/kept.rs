@@ -68,12 +68,51 @@ timeout 60 prismctl job submit --cpu 1 --wait -- true
 }
 
 #[test]
-fn files_outlast_the_end_of_all_processes_as_at_a_reboot() {
-    let mut server = with_box("inside 'echo work > f'");
+fn files_outlast_a_reboot() {
+    let mut server = with_box("inside 'echo work > f'; sb exec -d box -- sleep 600 > command");
     server.kill();
     server.place.kill_all();
+    let data = server.place.data();
+    server.bash(&format!("cd {}; {ANOTHER_BOOT}", data.display()));
     server.restart();
-    server.bash("soon fails 'sandbox start box' inside true; sb ls | grep box; soon sb start box; inside 'grep work f'");
+    server.bash("soon fails 'sandbox start box' inside true; sb ls | grep box; soon sb start box; inside 'grep work f'
+fails restarted timeout 60 prismctl sandbox attach box $(cat command)");
+}
+
+/// Makes the journals those of an earlier boot.
+const ANOTHER_BOOT: &str = r#"rm supervisor/journal; python3 -c '
+import zlib
+with open("worker/sandboxes/journal", "r+b") as f:
+    head = f.read(8) + b"x" * 36
+    f.seek(0); f.write(head + zlib.crc32(head).to_bytes(4, "little"))'"#;
+
+#[test]
+fn an_image_that_is_loaded_anew_changes_no_sandbox_and_no_snapshot() {
+    with_box(
+        r#"
+load() {
+    echo $1 > version; tar -cf layer.tar --owner=0 --group=0 version
+    echo '{"rootfs": {"type": "layers", "diff_ids": ["sha256:'$(sha256sum layer.tar | cut -c-64)'"]}}' > config.json
+    config=$(sha256sum config.json | cut -c-64).json; mv config.json $config
+    echo '[{"Config": "'$config'", "Layers": ["layer.tar"]}]' > manifest.json
+    tar -cf image.tar manifest.json $config layer.tar; prismctl image load $PWD/image.tar --name tools
+}
+load 1; soon sb create --name old --image tools; sb stop old; sb snapshot old --name base
+load 2; sb start old; sb create --name twin --snapshot base; sb create --name new --image tools
+same "$(for s in old twin new; do sb cp $s:/version -; done | xargs)" '1 1 2'
+"#,
+    );
+}
+
+#[test]
+fn a_drain_names_what_only_its_node_has() {
+    with_box(
+        r#"
+sb snapshot box --name base; sb stop box
+prismctl node drain $(prismctl node ls | awk 'NR == 2 { print $1 }') 2> said
+grep 'sandboxes: box' said; grep 'snapshots: base' said
+"#,
+    );
 }
 
 #[test]

@@ -30,3 +30,14 @@ peer = socket.create_connection(("127.0.0.1", 7000)); peer.sendall(bytes(5000000
 "#,
     );
 }
+
+#[test]
+fn the_port_of_a_forward_that_was_killed_can_be_had_again() {
+    with_box(
+        r#"
+prismctl sandbox forward box -R 9000 > first & soon grep 9000 first
+fails 'cannot listen' sb forward box -R 9000; kill -9 $!
+prismctl sandbox forward box -R 9000 > second & soon grep 9000 second
+"#,
+    );
+}

@@ -195,7 +195,7 @@ fn single_instance(top: &Cursor<'_>, isolation: IsolationSpec) -> Result<bool, S
 pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
     let usual = Resources {
         cpu: MilliCpu(1_000),
-        memory: Bytes::mib(256),
+        memory: limits::MEMORY_USUAL,
         disk: Bytes(0),
     };
     resources_or(top, usual)

@@ -20,11 +20,16 @@ pub enum Keep {
 const NO_SWEEP: &str = "it is no sweep";
 
 impl JobSpec {
-    /// How often it was extended.
+    /// How often it was extended, or got other limits.
     pub fn revision(&self) -> u32 {
-        self.sweep()
-            .and_then(SweepWork::plan)
-            .map_or(0, |plan| plan.revision)
+        match self.sweep() {
+            Some(sweep) => sweep.plan().map_or(0, |plan| plan.revision),
+            None => self
+                .labels
+                .get(crate::REVISION_LABEL)
+                .and_then(|text| text.parse::<u16>().ok())
+                .map_or(0, u32::from),
+        }
     }
 
     /// The sweep with at least so many more points of its own search.

@@ -1,9 +1,9 @@
-//! A sweep gets more points, another aggregate or other resources. What it has computed stays.
+//! A sweep gets more points, another aggregate or other resources, and a job other limits. What it has computed stays.
 
 use std::sync::Arc;
 
 use prism_spec::JobSpec;
-use prism_types::{Reason, Rejection, TaskState};
+use prism_types::{JobId, Reason, Rejection, TaskState};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
@@ -63,6 +63,25 @@ pub(super) fn extend(
     let message = format!("{added} tasks are new, and {} run again", again.len());
     d.event("sweep.extended", Subject::Job(id), None, message);
     Ok(Reply::Ok)
+}
+
+pub(super) fn retry_with(
+    d: &mut Draft<'_>,
+    id: JobId,
+    spec: &Arc<JobSpec>,
+    only: Option<&[u32]>,
+) -> Result<Reply, Rejection> {
+    let known = d.known_job(id)?;
+    if !known.record.state.is_final() {
+        let why = format!(
+            "job {id} is not over, and all its tasks have the same limits; wait for it, or cancel it first"
+        );
+        return Err(Rejection::new(Reason::WrongState, why));
+    }
+    check(known, spec)?;
+    super::namespace::admit(d.state, &spec.namespace, &spec.resources, 1)?;
+    d.changes.push(Change::Spec(id, Arc::clone(spec)));
+    job::retry(d, id, only)
 }
 
 fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {

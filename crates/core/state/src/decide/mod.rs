@@ -98,6 +98,9 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::ExtendSweep { to, incomplete } => extend::extend(d, to, incomplete),
         Command::PauseJob { id } => job::pause(d, *id),
         Command::ResumeJob { id } => job::resume(d, *id),
+        Command::RetryWith { id, spec, tasks } => {
+            extend::retry_with(d, *id, spec, tasks.as_deref())
+        }
         Command::RetryJob { id } => job::retry(d, *id, None),
         Command::RetryTasks { id, tasks } => job::retry(d, *id, Some(tasks)),
         Command::Assign(plan) => Ok(assign::assign(d, plan)),

@@ -10,11 +10,11 @@
 use std::sync::Arc;
 
 use prism_spec::SandboxSpec;
-use prism_types::{NodeId, Reason, Rejection, SandboxId, SandboxState, TimeMs};
+use prism_types::{NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs};
 
 use super::draft::Draft;
 use crate::sandbox::DELETED;
-use crate::{Action, Change, Reply, SandboxRecord, SandboxStatus, Subject};
+use crate::{Action, Change, NodeRecord, Reply, SandboxRecord, SandboxStatus, Subject};
 
 /// Most sandboxes kept, living or remembered.
 const SANDBOXES_MAX: usize = 100_000;
@@ -160,6 +160,37 @@ fn wrong_state(sandbox: &SandboxRecord, then: &str) -> Rejection {
         Reason::WrongState,
         format!("sandbox {} is {}; {then}", sandbox.id, sandbox.state),
     )
+}
+
+/// The files that a node keeps go out of reach with it. Refused for those that their owners stopped, while they can still be had.
+pub(super) fn leave_with(d: &mut Draft<'_>, node: &NodeRecord) -> Result<(), Rejection> {
+    let (state, name) = (d.state, &node.name);
+    for id in state.sandboxes_kept(node.id) {
+        let sandbox = known(d, id)?;
+        if sandbox.is_parked() && node.state != NodeState::Offline {
+            return Err(Rejection::new(
+                Reason::WrongState,
+                format!(
+                    "node {name} has the files of the stopped sandbox {id}; copy what is to stay, then: prismctl sandbox rm {id}"
+                ),
+            ));
+        }
+        let message = format!("its files went with node {name}, which was removed");
+        d.event(
+            "sandbox.deleted",
+            Subject::Sandbox(id),
+            Some(Reason::Lost),
+            message.clone(),
+        );
+        d.changes.push(Change::Sandbox(SandboxRecord {
+            node: None,
+            reason: sandbox.reason.or(Some(Reason::Lost)),
+            message,
+            finished: Some(d.now),
+            ..sandbox.clone()
+        }));
+    }
+    Ok(())
 }
 
 /// Has its node remove its files.
@@ -311,6 +342,16 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
             None => {
                 let message = "it ended by itself".to_owned();
                 end(d, sandbox, SandboxState::Stopped, None, message);
+            }
+            Some(Reason::Cancelled) => {
+                let message = "all work on its node was ended".to_owned();
+                end(
+                    d,
+                    sandbox,
+                    SandboxState::Stopped,
+                    Some(Reason::Cancelled),
+                    message,
+                );
             }
             Some(reason) => {
                 let detail: String = report.detail.chars().take(300).collect();

@@ -25,6 +25,12 @@ pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
     } else {
         dir
     };
+    let home = program.and_then(|p| p.env.iter().rfind(|(name, _)| name == "HOME"));
+    let at_home = dir
+        .strip_prefix('~')
+        .zip(home)
+        .map(|(rest, (_, home))| format!("{home}{rest}"));
+    let dir = at_home.as_deref().unwrap_or(dir);
     if !dir.starts_with('/') {
         return Err(format!("working directory {dir:?} is not absolute"));
     }
@@ -161,6 +167,12 @@ pub fn place(
     let mut ends: [Option<OwnedFd>; 3] = [stdio.input, stdio.output, stdio.error];
     if let (Some((rows, columns)), Some(socket)) = (tty, stdio.terminal) {
         let (master, slave) = stdio::open_terminal(rows, columns).step("open a terminal")?;
+        // Backspace is to erase a character, not a byte.
+        if let Ok(mut modes) = rustix::termios::tcgetattr(&slave) {
+            modes.input_modes |= rustix::termios::InputModes::IUTF8;
+            let _ =
+                rustix::termios::tcsetattr(&slave, rustix::termios::OptionalActions::Now, &modes);
+        }
         stdio::send_fd(socket.as_fd(), master.as_fd()).step("hand the terminal over")?;
         let copy = |fd: BorrowedFd<'_>| stdio::copy_above(fd, 10).step("copy the terminal");
         ends = [

@@ -228,7 +228,7 @@ fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sour
     }
     mounted.map_err(|e| match e.raw_os_error() {
         Some(libc::EINVAL) if on_disk => {
-            "the file system that the data directory is on can carry no overlay; in a container put it on a volume".to_owned()
+            "the file system that the data directory is on can carry no overlay; in a container put it on a volume (prismd --data-dir; prismctl doctor says where it is)".to_owned()
         }
         _ => format!("mount the root overlay: {e}"),
     })

@@ -3,6 +3,7 @@
 //! ```text
 //! <dir>/lock                       held while loading, removing and collecting
 //! <dir>/images/<sha256 of name>    one record per name (JSON)
+//! <dir>/replaced/<sha256 of digest> the record of an image whose name another has taken
 //! <dir>/layers/<diff digest>/fs    an unpacked layer, read-only by agreement
 //! <dir>/layers/<…>/implied         the directories that it has files in and says nothing of
 //! <dir>/tmp/…                      work in progress; emptied by the next holder of the lock
@@ -159,14 +160,23 @@ impl ImageStore {
         Ok(images)
     }
 
-    /// The image called `name` (`name[:tag]`).
+    /// The image called `name` (`name[:tag]`); with `@digest` behind it, the one that was called so with that digest.
     ///
     /// # Errors
     /// [`ImageError::NotFound`] when there is none.
     pub fn resolve(&self, name: &str) -> Result<LoadedImage, ImageError> {
+        let (name, digest) = match name.find("@sha256:") {
+            Some(at) => (&name[..at], Some(&name[at + 1..])),
+            None => (name, None),
+        };
         let name = ImageName::parse(name)?;
-        let path = self.record_path(&name);
-        match read_record(&path)? {
+        let mut record = read_record(&self.record_path(&name))?;
+        if let Some(digest) = digest
+            && record.as_ref().is_none_or(|now| now.digest != digest)
+        {
+            record = read_record(&self.replaced_path(digest))?;
+        }
+        match record {
             Some(record) => self.image(name, record),
             None => Err(ImageError::NotFound(name.to_string())),
         }
@@ -247,6 +257,28 @@ impl ImageStore {
             .join(hex(&Sha256::digest(name.as_str())))
     }
 
+    fn replaced_path(&self, digest: &str) -> PathBuf {
+        self.dir.join("replaced").join(hex(&Sha256::digest(digest)))
+    }
+
+    /// Keeps the record at a place for the sandboxes and snapshots that were made on it, unless it is of this digest.
+    fn keep_replaced(&self, path: &Path, digest: &str) -> io::Result<()> {
+        // A damaged one is mended by loading again.
+        let Some(old) = read_record(path)
+            .ok()
+            .flatten()
+            .filter(|old| old.digest != digest)
+        else {
+            return Ok(());
+        };
+        let dir = self.dir.join("replaced");
+        fs::create_dir_all(&dir)?;
+        match fs::hard_link(path, self.replaced_path(&old.digest)) {
+            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
+            _ => layer::sync_directory(&dir),
+        }
+    }
+
     fn records(&self) -> Result<Vec<Record>, ImageError> {
         let images = self.dir.join("images");
         let mut records = Vec::new();
@@ -274,6 +306,7 @@ impl ImageStore {
             file.write_all(&bytes)?;
             point!("image.record.before_sync")?;
             file.sync_all()?;
+            self.keep_replaced(&path, &record.digest)?;
             point!("image.record.before_rename")?;
             fs::rename(&new, &path)?;
             layer::sync_directory(&self.dir.join("images"))?;

@@ -20,6 +20,9 @@ use crate::procfs;
 /// How often a run without a first process that waits is looked at while what is in it ends.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
+/// So long the output of a command that is over is still taken from others that hold it: a `tee` has the last lines yet to pass on.
+const LAST_LINES: Duration = Duration::from_millis(300);
+
 impl Supervisor {
     /// A child has ended: a run's first process, a helper, or a program whose helper has not told of it yet.
     pub(super) fn on_exit(&mut self, ended: Ended) {
@@ -380,7 +383,9 @@ impl Supervisor {
         let run = self.runs.get_mut(index).and_then(Option::as_mut);
         let waits = |run: &&mut Run| match run.kind {
             Kind::Plain => run.saves || run.ending.is_none(),
-            Kind::Exec(_) => run.saves,
+            Kind::Exec(_) => {
+                run.saves || run.watched && run.terminal.is_none() && run.ending.is_none()
+            }
             Kind::Task | Kind::Sandbox => false,
         };
         let Some(run) = run.filter(waits) else {
@@ -388,7 +393,9 @@ impl Supervisor {
         };
         run.over = Some(ended);
         let plain = run.kind == Kind::Plain;
-        if !plain && run.ending.is_none() {
+        if !plain && !run.saves {
+            run.left = Some(Instant::now());
+        } else if !plain && run.ending.is_none() {
             // It was ended by a signal, which some of what it started may pay no heed to.
             let id = run.id.clone();
             self.alarm(id, Duration::from_millis(GRACE.0), Alarm::Kill);
@@ -407,6 +414,10 @@ impl Supervisor {
         };
         let live = match run.kind {
             Kind::Sandbox => run.inner > 0 || !procfs::children(run.pid).is_empty(),
+            Kind::Exec(_) if !run.saves => {
+                run.left.is_some_and(|since| since.elapsed() < LAST_LINES)
+                    && run.streams.iter().flatten().any(Stream::has_writers)
+            }
             Kind::Exec(_) => run.over.is_some() && !self.started_by(run).is_empty(),
             _ => run.over.is_some() && self.rest_lives(run),
         };
@@ -556,6 +567,12 @@ impl Supervisor {
             note_trouble(&mut run.trouble, &stream);
             run.cut[n] = limits::cut(&stream);
             run.unsaved.extend(stream.into_parts().1);
+        }
+        if matches!(run.kind, Kind::Exec(_))
+            && run.over.is_some()
+            && run.streams.iter().all(Option::is_none)
+        {
+            self.look_after_end(index);
         }
     }
 }

@@ -83,6 +83,14 @@ impl Stream {
         self.take(buffer)
     }
 
+    /// Whether some process still holds the other end.
+    pub fn has_writers(&self) -> bool {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        let mut source = [PollFd::new(&self.source, PollFlags::IN)];
+        poll(&mut source, Some(&Timespec::default())).is_ok()
+            && !source[0].revents().contains(PollFlags::HUP)
+    }
+
     /// Whether something waits to be written.
     pub fn holds(&self) -> bool {
         !self.segments.held.is_empty()

@@ -202,7 +202,7 @@ fn shared_proc() -> Capability {
         name: "proc".into(),
         works: false,
         found: "this container covers parts of /proc, so the kernel allows no other".into(),
-        lost: "sandboxes see the container's processes in place of their own, so `ps` and the like are wrong in them, and command lines can be \
+        lost: "sandboxes see the container's processes in place of their own, so `ps` and the like fail or are wrong in them, and command lines can be \
                read; start it with docker run --security-opt systempaths=unconfined, or a pod with `hostUsers: false` and `procMount: Unmasked`"
             .into(),
         required: false,

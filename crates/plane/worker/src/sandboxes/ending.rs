@@ -3,9 +3,9 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use prism_types::SandboxId;
+use prism_types::{RunReport, SandboxId, StopCause};
 
-use super::{Record, Table};
+use super::{Held, Record, Table};
 
 /// So long the commands of a removed sandbox can still be asked how they ended.
 const LAST_WORDS: Duration = Duration::from_secs(60);
@@ -29,7 +29,42 @@ impl Phase {
     }
 }
 
+impl Held {
+    /// Commands that ran are over, and no runtime remembers them.
+    pub(super) fn after_reboot(&mut self) -> io::Result<()> {
+        for sandbox in self.sandboxes.values_mut() {
+            for exec in sandbox
+                .execs
+                .values()
+                .filter(|exec| exec.borrow().report.is_none())
+            {
+                exec.send_modify(|record| {
+                    record.report = Some(RunReport {
+                        cause: StopCause::Lost,
+                        ..RunReport::not_started(record.asked, "its machine was restarted")
+                    });
+                    sandbox.output.add(record);
+                });
+            }
+        }
+        self.rewrite()
+    }
+}
+
 impl Table {
+    /// Has new sandboxes outlast a loss of power: files without a record are removed as leftovers.
+    pub(crate) fn sync(&self) {
+        let mut held = self.lock();
+        if std::mem::take(&mut held.unsynced) {
+            let file = held.journal.file();
+            tokio::task::spawn_blocking(move || {
+                if let Err(e) = file.and_then(|file| file.sync_data()) {
+                    tracing::warn!(error = %e, "the records of new sandboxes may not be on disk");
+                }
+            });
+        }
+    }
+
     pub(crate) fn phase(&self, id: SandboxId) -> Option<Phase> {
         self.lock().sandboxes.get(&id).map(|s| s.phase)
     }

@@ -23,6 +23,10 @@ struct Record {
 
 impl From<Record> for Snapshot {
     fn from(Record { info, origin }: Record) -> Self {
+        let origin = origin.map(|origin| SnapshotOrigin {
+            image: crate::sandboxes::image::unpinned(&origin.image),
+            ..origin
+        });
         Self { info, origin }
     }
 }
@@ -32,6 +36,12 @@ pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
     let id: Id = id.parse().ok()?;
     let path = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
     path.exists().then_some(path)
+}
+
+/// The image that a snapshot was taken on, if that was written down.
+pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<prism_spec::ImageRef> {
+    let record = read_record(&record_of(&snapshot_file(data_dir, id)?)).ok()?;
+    Some(record.origin?.image)
 }
 
 pub(super) fn take(

@@ -111,6 +111,10 @@ fn prepare_sandbox(
             config.sandboxes_max
         ));
     }
+    let spec = &match shared.table.get(id) {
+        Some((kept, _)) => kept,
+        None => crate::sandboxes::image::pinned(shared, spec).map_err(|e| e.to_string())?,
+    };
     let launch = launch::sandbox(config, &*shared.files, id, spec).map_err(|e| e.to_string())?;
     if is_new && spec.snapshot.is_none() {
         let scratch = launch::scratch(&config.data_dir, &launch.id);

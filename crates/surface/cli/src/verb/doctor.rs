@@ -1,7 +1,7 @@
 //! `doctor`: what this machine can do, found by trying. Works without a server.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -41,20 +41,27 @@ struct Reach {
     lacks: Vec<String>,
 }
 
-/// Where root's servers keep their data.
-const SERVER: &str = "/var/lib/prism";
+/// Where a server that is started from this shell keeps its data.
+fn server_data() -> Option<PathBuf> {
+    let told = std::env::var_os("PRISM_DATA_DIR").and_then(|dir| std::path::absolute(dir).ok());
+    told.or_else(|| dirs::of_servers(false).ok())
+}
 
-/// What works with data in a directory, and on disk also where this machine's own server has it.
+/// What works with data in a directory, and on disk also where a server has it.
 fn look(dir: &Path) -> Vec<Capability> {
     let mut all = prism_sandbox::probe(dir);
-    let server = Path::new(SERVER);
+    let server = &server_data().unwrap_or_else(|| dir.to_owned());
     let device = |path: &Path| {
         let there = path.ancestors().find_map(|p| std::fs::metadata(p).ok());
         there.map(|meta| meta.dev())
     };
-    let writable = server.is_dir() && dirs::is_writable(server);
-    if writable && device(server) != device(dir) {
-        let there = prism_sandbox::probe(server)
+    if dirs::is_writable(server) && device(server) != device(dir) {
+        // Making it is left to the server, which closes it to others.
+        let nearest = server
+            .ancestors()
+            .find(|dir| dir.exists())
+            .unwrap_or(server);
+        let there = prism_sandbox::probe(nearest)
             .into_iter()
             .find(|c| c.name == ON_DISK);
         let at = all.iter().position(|c| c.name == ON_DISK);
@@ -64,9 +71,12 @@ fn look(dir: &Path) -> Vec<Capability> {
                 all[at].lost = "without a server, `prismctl run` has no sandboxes with `resources.disk`; XDG_STATE_HOME, set for that command alone, names another place".to_owned();
                 all.insert(at, there);
             }
-            (Some(there), at) => all.insert(at.map_or(all.len(), |at| at + 1), there),
-            (None, _) => {}
+            (Some(there), Some(at)) => all[at] = there,
+            (there, _) => all.extend(there),
         }
+    }
+    for check in all.iter_mut().filter(|c| c.name == ON_DISK && !c.works) {
+        check.lost += &format!("; that of this account is {}", server.display());
     }
     all
 }

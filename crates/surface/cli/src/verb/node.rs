@@ -7,6 +7,7 @@ use prism_api::{DrainBody, DrainView, NodeReadings, NodeView, Op};
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
+use super::sandbox::on_nodes::note_kept_on;
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{Column, Format, Out, Table, human};
@@ -119,6 +120,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
             out.note(&format!("node {node} takes new work"));
         }
         NodeCommand::Rm { node } => {
+            note_kept_on(&node, server, out).await;
             server.ask(Ask::new(Op::NodeRemove).at(&*node)).await?;
             out.note(&format!("node {node} is forgotten"));
         }
@@ -152,6 +154,7 @@ async fn drain(
                 "node {node} is empty and takes nothing new; take it away, or undo it with: prismctl node uncordon {node}"
             ));
             out.note("what its tasks printed goes with it; keep that with: prismctl job logs JOB --out DIR");
+            note_kept_on(&n.name, server, out).await;
             return Ok(());
         }
         if detach {

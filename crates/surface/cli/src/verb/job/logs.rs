@@ -211,6 +211,11 @@ async fn hint(
         let mut errors = jobs.logs(job, &query).await?;
         if errors.next().await?.is_some() {
             out.note("nothing on standard output, but on standard error: add --stderr");
+        } else if let (None, Some(attempt @ 2..)) = (args.attempt, errors.attempt()) {
+            out.note(&format!(
+                "attempt {attempt} has printed nothing; the one before: --attempt {}",
+                attempt - 1
+            ));
         }
     }
     if args.task.is_none() {

@@ -4,6 +4,7 @@ pub mod here;
 mod logs;
 mod many;
 mod results;
+mod retry;
 mod submit;
 mod wait;
 mod what;
@@ -18,7 +19,6 @@ use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
-use crate::several;
 
 pub(crate) use logs::{copy, follow_output};
 pub use results::{compact, csv, parsed, table as task_table};
@@ -64,7 +64,7 @@ pub enum JobCommand {
     /// End a job, or some of its tasks; what has completed keeps its result
     Cancel(many::CancelArgs),
     /// Run the failed and cancelled tasks of a job again, or some of them
-    Retry(SomeArgs),
+    Retry(retry::RetryArgs),
     /// Place nothing new of a job; what runs goes on
     Pause {
         /// Id or name
@@ -128,16 +128,6 @@ struct OnlyTasks {
         value_delimiter = ','
     )]
     tasks: Vec<String>,
-}
-
-/// Jobs, or some tasks of each.
-#[derive(clap::Args, Debug)]
-pub struct SomeArgs {
-    /// Ids or names; `NAME.3` is its task 3. Of a name the newest is meant
-    #[arg(required = true, value_name = "JOB")]
-    jobs: Vec<String>,
-    #[command(flatten)]
-    only: OnlyTasks,
 }
 
 /// Asks something of a job, or of some of its tasks.
@@ -205,15 +195,7 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Results(args) => return results::run(&args, server, out).await,
         JobCommand::Logs(args) => return logs::run(&args, server, out).await,
         JobCommand::Cancel(args) => many::cancel(&args, server, out).await?,
-        JobCommand::Retry(which) => {
-            let retry = async |job: &str| {
-                act(some(Op::JobRetry, job, &which.only.tasks), server, out).await
-            };
-            several::each(&which.jobs, ("run again", "prismctl job ls"), out, retry).await?;
-            out.note(
-                "they run again as they were submitted; for changed files or settings, submit anew",
-            );
-        }
+        JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Pause { job } => act(Ask::new(Op::JobPause).at(job), server, out).await?,
         JobCommand::Resume { job } => act(Ask::new(Op::JobResume).at(job), server, out).await?,
     }
@@ -319,7 +301,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         .labels
         .iter()
         // That of `prismctl run` is its own affair.
-        .filter(|(k, _)| k.as_str() != RUN_LABEL)
+        .filter(|(k, _)| ![RUN_LABEL, prism_spec::REVISION_LABEL].contains(&k.as_str()))
         .map(|(k, v)| format!("{k}={v}"))
         .collect();
     if !labels.is_empty() {

@@ -33,6 +33,8 @@ pub struct ResultsArgs {
 
 /// Rows of a table that are fitted together; a longer list is printed in such parts, so that it needs no memory.
 const PART: usize = 500;
+/// How long the nodes have for the last lines of tasks without a result.
+const LINES_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
 /// Digits of a number that are shown in any case.
 const SHORT: usize = 10;
 
@@ -89,13 +91,14 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
             Some(why) => out.note(&format!("there are no results yet: {why}")),
             None => out.note("there are no results"),
         },
-        Format::Table if !part.is_empty() => {
-            let shown = table(&part);
-            out.table(&if headed {
-                shown.without_headers()
-            } else {
-                shown
-            })?;
+        Format::Table if headed && !part.is_empty() => {
+            out.table(&table(&part).without_headers())?
+        }
+        Format::Table if !headed => {
+            // Each is a request to a node, so not for long lists.
+            let lines = crate::verb::run::add_last_lines(server, &args.job, &mut part);
+            let _as_far_as_it_came = tokio::time::timeout(LINES_WAIT, lines).await;
+            out.table(&table(&part))?;
         }
         _ => {}
     }

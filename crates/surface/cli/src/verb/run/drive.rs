@@ -77,6 +77,9 @@ impl Drive<'_> {
             {
                 return Ok(last.id.to_string());
             }
+            if let Some(id) = self.with_other_limits(alone).await? {
+                return Ok(id);
+            }
         } else if alone {
             for run in unfinished {
                 self.server
@@ -87,6 +90,24 @@ impl Drive<'_> {
         self.extend_or_submit(&runs, new, alone).await
     }
 
+    /// Goes on with the last job of its name, if the file only has other limits.
+    async fn with_other_limits(&self, alone: bool) -> Result<Option<String>, Failure> {
+        let Some(last) = self.runs_of_name(1).await?.pop() else {
+            return Ok(None);
+        };
+        let id = last.id.to_string();
+        let last = self.server.client().jobs().get(&id).await?;
+        if !(alone || last.status.is_final())
+            || !super::limits::is_continued(&last, super::limits::of(&last), self.submission)
+        {
+            return Ok(None);
+        }
+        if !last.status.is_final() {
+            self.cancel(&id).await?;
+        }
+        Ok(self.goes_on(&last).await?.then_some(id))
+    }
+
     /// Extends an earlier sweep where the file has no `runs` of its own yet, or starts one.
     async fn extend_or_submit(
         &self,
@@ -94,9 +115,9 @@ impl Drive<'_> {
         new: bool,
         alone: bool,
     ) -> Result<String, Failure> {
-        let others = match runs.is_empty() {
+        let others = match runs.is_empty() && self.submission.spec.sweep().is_some() {
             true => {
-                self.sweeps_of_name(if alone { 1 } else { super::earlier::TRIED })
+                self.runs_of_name(if alone { 1 } else { super::earlier::TRIED })
                     .await?
             }
             false => Vec::new(),
@@ -125,16 +146,23 @@ impl Drive<'_> {
                 why.message().split("; ").next().unwrap_or_default()
             ));
         }
-        self.submit(runs.iter().chain(&others).map(|r| r.id).max())
-            .await
+        // One that went on with another file was submitted under the key of this one.
+        let mut revised = self.runs_of_name(super::earlier::TRIED).await?;
+        revised.retain(|run| run.labels.contains_key(prism_spec::REVISION_LABEL));
+        self.submit(
+            runs.iter()
+                .chain(&others)
+                .chain(&revised)
+                .map(|r| r.id)
+                .max(),
+        )
+        .await
     }
 
-    /// The newest runs of a sweep's name, whatever their files had in them.
-    async fn sweeps_of_name(&self, most: u32) -> Result<Vec<JobView>, Failure> {
+    /// The newest runs of its name, whatever their files had in them.
+    async fn runs_of_name(&self, most: u32) -> Result<Vec<JobView>, Failure> {
         let spec = &self.submission.spec;
-        if spec.sweep().is_none() {
-            return Ok(Vec::new());
-        }
+
         let ask = Ask::new(Op::JobList)
             .query("name", &spec.name)
             .query("namespace", &spec.namespace);
@@ -204,7 +232,14 @@ impl Drive<'_> {
             return Ok(false);
         }
         let again = last.counts.total - last.counts.completed;
-        let answer = self.server.ask(Ask::new(Op::JobRetry).at(&*id)).await;
+        let answer = self
+            .server
+            .ask(super::limits::retry(
+                last,
+                &self.submission.spec,
+                self.digest,
+            ))
+            .await;
         match answer {
             Ok(retried) => {
                 // Beams that were left out on purpose stay so.

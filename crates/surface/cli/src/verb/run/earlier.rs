@@ -1,6 +1,6 @@
-//! A sweep without a server whose file has more in it now: it takes over the directory of its earlier run.
+//! A run without a server whose file has more points or other limits now: it takes over the directory of its earlier run.
 
-use prism_spec::{JobSpec, Keep};
+use prism_spec::{JobSpec, Keep, Submission};
 use prism_types::JobState;
 
 use super::home::Home;
@@ -32,7 +32,8 @@ impl Home {
     ///
     /// # Errors
     /// When that one still runs, so that its beams would be computed twice.
-    pub fn inherit(&self, spec: &JobSpec, out: &Out) -> Result<(), Failure> {
+    pub fn inherit(&self, file: &Submission, out: &Out) -> Result<(), Failure> {
+        let spec = &file.spec;
         let name = &spec.name;
         if self.data().exists() {
             return Ok(());
@@ -43,6 +44,15 @@ impl Home {
                 .first()
                 .filter(|last| !last.is_locked())
                 .and_then(Self::view);
+            let run = view
+                .as_ref()
+                .and_then(|view| crate::server::typed(view).ok());
+            if run.is_some_and(|run| super::limits::is_continued(&run, earlier[0].limits(), file))
+                && let Some(_lock) = earlier[0].try_lock()?
+                && !prism_node::still_runs(&earlier[0].data())
+            {
+                return self.take_over(&earlier[0]);
+            }
             if view.is_some_and(|v| {
                 v["status"] == JobState::PartiallyCompleted.as_str()
                     && v["counts"]["total"] == spec.task_count()
@@ -77,6 +87,10 @@ impl Home {
             );
             return Err(Failure::failed(prism_types::Fault::DataInUse, text).next(next));
         }
+        self.take_over(last)
+    }
+
+    fn take_over(&self, last: &Self) -> Result<(), Failure> {
         // What is there has no data.
         let _ = std::fs::remove_dir_all(&self.dir);
         std::fs::rename(&last.dir, &self.dir).map_err(|e| self.fail("take over", &e))

@@ -127,3 +127,14 @@ impl Node {
         let _ = std::fs::remove_dir_all(self.data.join("worker/spares"));
     }
 }
+
+/// Lowers the memory that a task has when it says nothing to what a very small machine has.
+pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &Out) {
+    if task.memory == prism_spec::limits::MEMORY_USUAL && has.memory < task.memory {
+        task.memory = has.memory;
+        out.note(&format!(
+            "each task has {} of memory, which is all that there is for tasks here",
+            human::size(has.memory.0)
+        ));
+    }
+}

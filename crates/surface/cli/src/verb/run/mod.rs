@@ -7,6 +7,7 @@ mod earlier;
 mod embedded;
 mod grace;
 mod home;
+mod limits;
 mod look;
 mod offer;
 mod reach;
@@ -33,6 +34,7 @@ use drive::Drive;
 pub use grace::take_work;
 use home::{Home, Lock};
 pub use look::{Visit, all, has_any, has_run, of_last};
+pub use result::add_last_lines;
 
 /// Run a job or sweep file and print its result; needs no server.
 #[derive(Args, Debug)]
@@ -50,7 +52,8 @@ process, which keeps its data in $XDG_STATE_HOME/prism/run and leaves nothing
 running. Interrupted or killed at any moment, the same command goes on where it
 stood, and each task's result is recorded once. What counts is the content of
 the file and of the files it names: when that changes, it is another run; but
-of a sweep that only has more points now, only the new ones run.
+of a sweep that only has more points now, only the new ones run, and with other
+limits only what did not complete.
 
 Exit codes: 0 all went well, 3 some tasks failed, 1 it failed, 130 interrupted
 (and saved).")]
@@ -103,8 +106,13 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     let home = Home::of(&digest)?;
     can_run_here(&submission.spec)?;
     if !args.new {
-        home.inherit(&submission.spec, out)?;
+        home.inherit(&submission, out)?;
     }
+    embedded::fit_usual_memory(
+        &mut submission.spec.resources,
+        &prism_node::capacity(&home.root),
+        out,
+    );
     here(&home, &submission, &digest, args, out).await
 }
 
@@ -244,6 +252,7 @@ async fn here(
         let words = own_words();
         home.mark_unfinished(&words)?;
         home.note_sweep(&words, &submission.spec);
+        home.note_limits(&submission.spec);
         let drive = Drive {
             server: &server,
             submission,

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use prism_client::ClientError;
+use prism_api::Op;
+use prism_client::{Ask, ClientError};
 use prism_spec::{ANYHOW, IsolationSpec, JobSpec};
 use prism_types::Reason;
 
@@ -52,12 +53,14 @@ pub async fn reachable(
     Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
 }
 
-/// Whether to run there: not on a throw-away node that can make no sandbox for it. Says so where what it builds on ran without the server.
+/// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
 pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
-    if server.target().may_be_gone() && spec.isolation == IsolationSpec::Sandbox {
+    let target = server.target();
+    let is_own = !target.named && crate::context::answers_here(&target.api);
+    if (target.may_be_gone() || is_own) && spec.isolation == IsolationSpec::Sandbox {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
-        if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) {
-            out.note("the node of `prismd dev` can make no sandboxes; running here instead");
+        if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
+            out.note("the server of this machine can make no sandboxes; running here instead");
             return false;
         }
     }
@@ -71,6 +74,11 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
         }
     }
     true
+}
+
+async fn is_alone(server: &Server) -> bool {
+    let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
+    nodes.is_ok_and(|nodes| nodes["items"][1].is_null())
 }
 
 /// What is at the address of a node that is gone; nothing when the answer is that node's own.

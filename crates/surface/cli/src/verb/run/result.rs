@@ -97,13 +97,18 @@ pub async fn first_tasks(
     {
         tasks.push(typed(&job::parsed(&line)?)?);
     }
+    add_last_lines(server, id, &mut tasks).await;
+    Ok(tasks)
+}
+
+/// Puts the last line of its output in the place of a result that a completed task does not have.
+pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
     for task in tasks
         .iter_mut()
         .filter(|t| t.result.is_none() && t.status == TaskState::Completed)
     {
         task.result = last_line(server, id, task.index).await.map(Value::String);
     }
-    Ok(tasks)
 }
 
 /// Shows them; answers whether their work seems to be lost.

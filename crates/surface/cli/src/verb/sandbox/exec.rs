@@ -1,7 +1,6 @@
 //! `sandbox exec`: runs a command, streams its output, ends with its status.
 
 use std::io::{IsTerminal, Write};
-use std::path::Path;
 
 use clap::Args;
 use prism_api::{ExecBody, ExitView, Stream};
@@ -69,12 +68,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
         id: None,
         argv: args.command,
         env: Some(env).filter(|e| !e.is_empty()),
-        cwd: args.cwd.map(|dir| {
-            Path::new(prism_spec::TASK_DIR)
-                .join(dir)
-                .display()
-                .to_string()
-        }),
+        cwd: args.cwd.as_deref().map(prism_spec::working_directory),
         stdin: Some(args.stdin || args.tty),
         tty: args.tty.then(size),
         timeout: args.time_limit,

@@ -7,6 +7,7 @@ mod env;
 mod exec;
 mod execs;
 mod forward;
+pub mod on_nodes;
 mod snapshot;
 mod terminal;
 
@@ -316,9 +317,10 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             s.image,
             s.node.unwrap_or_default(),
             human::age(s.created, now),
-            s.kept_until
-                .or(s.expires)
-                .map_or(String::new(), |at| human::age(now, at)),
+            match s.kept_until {
+                Some(at) => format!("files: {}", human::age(now, at)),
+                None => s.expires.map_or(String::new(), |at| human::age(now, at)),
+            },
         ]);
     }
     Ok(t)

@@ -31,6 +31,9 @@ pub struct SnapshotArgs {
 
 pub(super) async fn run(args: SnapshotArgs, server: &Server, out: &Out) -> Result<(), Failure> {
     if args.ls {
+        if args.sandbox.is_none() {
+            super::on_nodes::note_absent(server, out).await;
+        }
         let ask = args
             .sandbox
             .map_or(Ask::new(Op::SnapshotListAll), |sandbox| {

@@ -1,0 +1,66 @@
+//! Other limits for a job that is over: they change nothing of what its completed tasks gave.
+
+use prism_types::{Bytes, Labels, MilliCpu, Millis};
+
+use crate::{JobSpec, limits};
+
+/// The label that counts how often a job got other limits. Nodes tell by it whether the spec that they hold is the last.
+pub const REVISION_LABEL: &str = "prism-revision";
+
+/// What is to change; the rest stays.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewLimits {
+    /// Processor time of each task.
+    pub cpu: Option<MilliCpu>,
+    /// Its memory.
+    pub memory: Option<Bytes>,
+    /// Its room on disk.
+    pub disk: Option<Bytes>,
+    /// The time of an attempt, or that it has no end.
+    pub timeout: Option<Option<Millis>>,
+    /// New values for labels that the job has.
+    pub labels: Labels,
+}
+
+impl JobSpec {
+    /// The next revision of a job, with these limits.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub fn with_limits(&self, new: NewLimits) -> Result<Self, String> {
+        if self.sweep().is_some() {
+            return Err("a sweep gets other limits from its file: prismctl run FILE".to_owned());
+        }
+        if new
+            .cpu
+            .is_some_and(|cpu| cpu.0 == 0 || cpu > limits::CPU_MAX)
+        {
+            return Err(format!("cpu: expected 1m to {} cores", limits::CPU_MAX));
+        }
+        if new.memory.is_some_and(|memory| memory < Bytes::mib(1)) {
+            return Err(
+                "memory: expected at least 1Mi; a number without a unit is bytes".to_owned(),
+            );
+        }
+        if new.timeout == Some(Some(Millis(0))) {
+            return Err("timeout: expected more than 0, or none".to_owned());
+        }
+        let fits = |(key, value): (&String, &String)| {
+            self.labels.contains_key(key) && value.len() <= 64 && !value.contains(char::is_control)
+        };
+        if !new.labels.iter().all(fits) {
+            return Err(
+                "label: expected one that the job has, and a value of up to 64 bytes".to_owned(),
+            );
+        }
+        let mut next = self.clone();
+        next.resources.cpu = new.cpu.unwrap_or(self.resources.cpu);
+        next.resources.memory = new.memory.unwrap_or(self.resources.memory);
+        next.resources.disk = new.disk.unwrap_or(self.resources.disk);
+        next.timeout = new.timeout.unwrap_or(self.timeout);
+        next.labels.extend(new.labels);
+        next.labels
+            .insert(REVISION_LABEL.to_owned(), (self.revision() + 1).to_string());
+        Ok(next)
+    }
+}

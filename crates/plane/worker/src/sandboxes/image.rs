@@ -1,0 +1,32 @@
+//! A sandbox's files are changes to one image, so its node knows that by `name@digest`: the name may be given to another.
+
+use prism_runtime::RuntimeError;
+use prism_spec::{ImageRef, SandboxSpec};
+
+use crate::session::Shared;
+
+/// The spec of a new sandbox, with the very image that it begins on: that of its snapshot, unless it asks for another.
+pub(crate) fn pinned(shared: &Shared, spec: &SandboxSpec) -> Result<SandboxSpec, RuntimeError> {
+    let mut spec = spec.clone();
+    let of_snapshot = spec
+        .snapshot
+        .as_ref()
+        .and_then(|id| crate::service::snapshot_image(&shared.config.data_dir, id));
+    if let ImageRef::Named(name) = &spec.image {
+        let found = shared.files.image(match &of_snapshot {
+            Some(image @ ImageRef::Named(exact)) if unpinned(image) == spec.image => exact,
+            _ => name,
+        })?;
+        let name = name.split('@').next().unwrap_or(name);
+        spec.image = ImageRef::Named(format!("{name}@{}", found.digest));
+    }
+    Ok(spec)
+}
+
+/// As people and the control plane name it.
+pub(crate) fn unpinned(image: &ImageRef) -> ImageRef {
+    match image {
+        ImageRef::Named(name) => ImageRef::Named(name.split('@').next().unwrap_or(name).to_owned()),
+        ImageRef::Host => ImageRef::Host,
+    }
+}

@@ -1,0 +1,46 @@
+//! `job retry`.
+
+use prism_api::Op;
+use prism_types::{Bytes, MilliCpu};
+
+use super::{OnlyTasks, act, some};
+use crate::exit::Failure;
+use crate::output::Out;
+use crate::server::Server;
+use crate::several;
+
+/// Jobs, or some tasks of each, and the limits that they have from now on.
+#[derive(clap::Args, Debug)]
+pub struct RetryArgs {
+    /// Ids or names; `NAME.3` is its task 3. Of a name the newest is meant
+    #[arg(required = true, value_name = "JOB")]
+    pub(super) jobs: Vec<String>,
+    #[command(flatten)]
+    only: OnlyTasks,
+    /// With this processor time for each task, such as 2
+    #[arg(long)]
+    cpu: Option<MilliCpu>,
+    /// With this memory, such as 4Gi
+    #[arg(long)]
+    memory: Option<Bytes>,
+    /// With this room on disk
+    #[arg(long)]
+    disk: Option<Bytes>,
+    /// With this time for one attempt, or `none`
+    #[arg(long, value_name = "TIME")]
+    time_limit: Option<String>,
+}
+
+pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+    let retry = async |job: &str| {
+        let ask = some(Op::JobRetry, job, &args.only.tasks)
+            .maybe("cpu", args.cpu)
+            .maybe("memory", args.memory)
+            .maybe("disk", args.disk)
+            .maybe("timeout", args.time_limit.as_ref());
+        act(ask, server, out).await
+    };
+    several::each(&args.jobs, ("run again", "prismctl job ls"), out, retry).await?;
+    out.note("they run again with the files that were submitted; for changed ones, submit anew");
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Notes on snapshots and kept files, which lie on one node each. A server that does not say leaves the note out.
+
+use prism_api::Op;
+use prism_client::Ask;
+use serde_json::Value;
+
+use crate::listing::pages;
+use crate::output::Out;
+use crate::server::Server;
+
+/// So many are named in a note.
+const NAMED: usize = 8;
+
+async fn names(server: &Server, ask: Ask, is_meant: impl Fn(&Value) -> bool) -> Option<String> {
+    let list = pages(server, &ask, 100_000).await.ok()?;
+    let meant = list["items"]
+        .as_array()?
+        .iter()
+        .filter(|item| is_meant(item));
+    let names: Vec<&str> = meant
+        .filter_map(|item| item["name"].as_str().or(item["id"].as_str()))
+        .collect();
+    match names.len() {
+        0 => None,
+        1..=NAMED => Some(names.join(", ")),
+        all => Some(format!(
+            "{} and {} more",
+            names[..NAMED].join(", "),
+            all - NAMED
+        )),
+    }
+}
+
+/// Says what would go with a node.
+pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
+    let kept = Ask::new(Op::SandboxList).query("kept", true);
+    for (what, ask) in [
+        ("the files of these sandboxes", kept),
+        ("these snapshots", Ask::new(Op::SnapshotListAll)),
+    ] {
+        if let Some(names) = names(server, ask, |item| item["node"] == node).await {
+            out.note(&format!("only node {node} has {what}: {names}"));
+        }
+    }
+}
+
+/// Says whose snapshots a list lacks.
+pub(super) async fn note_absent(server: &Server, out: &Out) {
+    if let Some(names) = names(server, Ask::new(Op::NodeList), |node| {
+        node["state"] != "HEALTHY"
+    })
+    .await
+    {
+        out.note(&format!(
+            "snapshots on nodes that do not answer are not listed: {names}"
+        ));
+    }
+}

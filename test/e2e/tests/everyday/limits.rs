@@ -1,0 +1,36 @@
+//! More time or memory for the tasks that lacked it; the others do not run again.
+
+use prism_e2e::Server;
+
+const FILE: &str = r#"
+file() { printf 'job: fit\narray: 3\ncommand: [python3, -c, "x = b%s * ({index} // 2 << 27)"]\nresources: {memory: %s}\n' "'x'" $1 > fit.yaml; }
+tries() { cut -d, -f3 | xargs; }
+"#;
+
+#[test]
+fn a_file_with_more_memory_runs_only_what_lacked_it() {
+    Server::start().bash(&format!(
+        r#"{FILE}
+for where in --local ''; do
+    file 64Mi; ends 3 prismctl run $where fit.yaml
+    file 80Mi; ends 3 prismctl run $where fit.yaml
+    file 256Mi; same "$(prismctl run $where fit.yaml -o csv | tries)" 'attempt 1 1 3'
+    file 64Mi; ends 3 prismctl run $where fit.yaml
+done"#
+    ));
+}
+
+#[test]
+fn a_retry_takes_other_limits_and_they_outlast_a_restart() {
+    let mut server = Server::start();
+    server.bash(&format!(
+        r#"{FILE}
+file 64Mi; ends 3 prismctl job submit --wait fit.yaml
+fails 'at least 1Mi' prismctl job retry fit --memory 256
+prismctl job retry fit --memory 300Mi; prismctl job wait fit
+same "$(prismctl job results fit -o csv | tries)" 'attempt 1 1 2'"#
+    ));
+    server.stop();
+    server.restart();
+    server.bash("prismctl job get fit -o json | grep 300Mi");
+}

@@ -67,6 +67,9 @@ else
 fi
 check plain
 check plain -u 1000
+# As a devcontainer has it: a home, and a volume that is not where this account's data is.
+install -d -o 1000 "$run/unused"
+check account -u 1000 --security-opt seccomp=unconfined -v "$run/unused:/var/lib/prism"
 # Here /proc is still partly covered, and sandboxes see the container's own.
 check open --security-opt seccomp=unconfined
 check open --security-opt seccomp=unconfined --security-opt systempaths=unconfined

@@ -2,6 +2,7 @@
 //! that it does not handle are dropped. So where `prismd` is that process, it does only this, and the server is its child.
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use prism_sys::process::{self, Fork, SingleThread};
 use tokio::signal::unix::{SignalKind, signal};
@@ -14,11 +15,19 @@ const SIGNALS: [SignalKind; 4] = [
     SignalKind::quit(),
 ];
 
+static IS_FIRST: AtomicBool = AtomicBool::new(false);
+
+/// Whether the kernel kills all that runs when this server ends.
+pub(crate) fn ends_all() -> bool {
+    IS_FIRST.load(Ordering::Relaxed)
+}
+
 /// Comes back in the server's process; in the first one with the status to end with.
 pub(crate) fn stand_in_front() -> Option<ExitCode> {
     if std::process::id() != 1 {
         return None;
     }
+    IS_FIRST.store(true, Ordering::Relaxed);
     // Without it, the server is the first process, as it would be anywhere else.
     let proof = SingleThread::prove().ok()?;
     let Ok(Fork::Parent(server)) = process::fork(proof, 0, None) else {

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 
+mod caveats;
 mod container_init;
 mod end;
 mod etcd;
@@ -13,6 +14,7 @@ mod notify;
 mod places;
 mod settings;
 
+use caveats::caveats;
 use clap::{CommandFactory, FromArgMatches};
 use prism_node::{Node, NodeConfig, NodeError};
 use prism_types::{Fault, Name, Reason};
@@ -176,7 +178,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.strict_join = settings.strict_join;
     config.announce_mdns = settings.announce_mdns;
     config.remove_gone_after = settings.remove_gone_after;
-    config.runs_end_with_node = settings.mode == Mode::Dev;
+    config.runs_end_with_node = settings.mode == Mode::Dev || container_init::ends_all();
     config
 }
 
@@ -217,7 +219,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
             let (api, data, ends) = (
                 reached(&node),
                 settings.data_dir.display(),
-                after_stop(&settings),
+                caveats(&settings, node.lacking()),
             );
             let _ = writeln!(
                 std::io::stdout(),
@@ -284,26 +286,12 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
         std::io::stdout(),
         "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  \
          {}",
-        after_stop(&settings)
+        caveats(&settings, node.lacking())
     );
     end.asked().await;
     tracing::info!("stopping");
     node.stop().await;
     Ok(())
-}
-
-/// What becomes of its work when it is stopped.
-fn after_stop(settings: &Settings) -> String {
-    if settings.mode == Mode::Dev {
-        return "Ctrl-C ends it and everything it runs".to_owned();
-    }
-    match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
-        Some(unit) => format!(
-            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
-        ),
-        None => "what it runs goes on when it is stopped, and is taken up again at the next start"
-            .to_owned(),
-    }
 }
 
 /// The API's address, as those who use it from here write it.
@@ -351,7 +339,7 @@ async fn announce(settings: &Settings, node: &Node) -> Result<Option<Name>, Stri
         format!("use it with: prismctl --context {name}")
     };
     notify::ready();
-    let ends = after_stop(settings);
+    let ends = caveats(settings, node.lacking());
     let (data, saved) = (settings.data_dir.display(), path.display());
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
         format!("\n  members  come to {address}; let one join with: prismctl server join-token")

@@ -6,8 +6,6 @@ use prism_cli::dirs;
 
 use crate::settings::Mode;
 
-const OF_MACHINE: &str = "/var/lib/prism";
-
 /// Where data is, which must be the same place at the next start.
 pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, String> {
     let Some(given) = given else {
@@ -42,24 +40,7 @@ fn whole(path: PathBuf) -> Result<PathBuf, String> {
 
 /// `/var/lib/prism` for root, the user's state directory for others; `dev` beside it.
 fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
-    let root = rustix::process::geteuid().is_root();
-    let base = if root && dirs::told("XDG_STATE_HOME").is_none() {
-        PathBuf::from(OF_MACHINE)
-    } else {
-        dirs::state().ok_or(
-            "neither XDG_STATE_HOME nor a home directory is set: say where to keep data with --data-dir",
-        )?
-    };
-    // What a server keeps must not go with a reboot or a container.
-    let base = match dirs::is_temporary(&base) && mode != Mode::Dev {
-        false => base,
-        true if dirs::is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
-        true => {
-            return Err(format!(
-                "this account can write neither in its home nor in {OF_MACHINE}: say where to keep data with --data-dir"
-            ));
-        }
-    };
+    let base = dirs::of_servers(mode == Mode::Dev)?;
     Ok(base.join(match mode {
         Mode::Dev => "dev",
         Mode::Bootstrap | Mode::Join | Mode::Expect => "server",

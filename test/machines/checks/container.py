@@ -6,10 +6,11 @@ import re
 
 from kit import check, main, run, same, shorter, until
 
-OPEN = os.environ["KIND"] == "open"
+OPEN = os.environ["KIND"] != "plain"
+ACCOUNT = os.environ["KIND"] == "account"
 
 
-@check("a sweep of real digits runs in a container and says what isolates it")
+@check("a sweep of real digits runs in a container and says what isolates it", not ACCOUNT)
 def digits():
     run("prismctl example digits")
     shorter("digits/sweep.yaml")
@@ -23,6 +24,16 @@ def digits():
 @check("doctor in an open container says that sandboxes run", OPEN)
 def doctor():
     run("prismctl doctor")
+
+
+@check("doctor looks at the disk where this account's server has its data", ACCOUNT)
+def data_on_disk():
+    def on_disk(variables):
+        checks = json.loads(run(f"{variables} prismctl doctor -o json"))["checks"]
+        return next(found for found in checks if found["name"] == "sandbox-on-disk")
+
+    assert "/.local/state/prism" in on_disk("")["lost"], on_disk("")
+    assert on_disk("PRISM_DATA_DIR=/var/lib/prism/data")["works"]
 
 
 @check("doctor in a plain container names what would allow sandboxes", not OPEN)

@@ -34,6 +34,8 @@ def remove():
     same(run("pgrep -c '^sleep$'"), "2\n" if both else "1\n", "programs")
     run("prismd --bootstrap --api=127.0.0.1:0 --serf=127.0.0.1:0 --data-dir=/var/lib/prism/by-hand > /tmp/by-hand 2>&1 < /dev/null &")
     until(lambda: "is ready" in run("cat /tmp/by-hand"), "a server that was started by hand")
+    run("su anna -c 'cd; prismctl run --local -- sh -c \"echo begun; sleep 600\"' > /tmp/local 2>&1 < /dev/null &")
+    until(lambda: "begun" in run("cat /tmp/local"), "a run without a server")
     # A reason to remove it that must not stand in the way.
     run("echo 'nonsense = 1' >> /etc/prism/prism.toml")
     run("apt-get remove -q -y prism 2>&1 < /dev/null", timeout=300)

@@ -6,7 +6,7 @@ use rustix::fs::StatVfsMountFlags;
 
 /// What is lost where a sandbox cannot have its files on disk.
 pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
-                           container put the data directory on a volume (docker run -v prism:/var/lib/prism, or an emptyDir)";
+                           container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one with PRISM_DATA_DIR";
 
 const CONTAINER: &str = "no sandbox can be made; allow this container to make them: docker run --security-opt seccomp=unconfined \
                          --security-opt apparmor=unconfined --security-opt systempaths=unconfined, in a pod's securityContext \
@@ -61,6 +61,19 @@ pub fn no_sandbox() -> String {
         OTHER
     };
     hint.to_owned()
+}
+
+/// What would bring control groups.
+pub fn no_groups() -> &'static str {
+    if in_container() {
+        "the container's own limits still hold for all together; limits for each take a /sys/fs/cgroup that may be written"
+    } else if Path::new("/run/systemd/system").exists()
+        && Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
+    {
+        "systemd gives groups to a real login (not su, sudo -u or cron), to a service with Delegate=yes, and to an account's own server: loginctl enable-linger; systemctl --user enable --now prismd"
+    } else {
+        "hand down a control group that may be written"
+    }
 }
 
 /// Why another namespace was refused.

@@ -67,3 +67,11 @@ pub fn lingers(uid: u32) -> bool {
         .output();
     asked.is_ok_and(|said| said.stdout.trim_ascii() == b"yes")
 }
+
+/// Whether this process is run by a user manager that ends with its user's last login.
+pub fn ends_at_logout() -> bool {
+    let uid = rustix::process::getuid().as_raw();
+    let manager = format!("/user@{uid}.service/");
+    std::fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(&manager))
+        && !lingers(uid)
+}

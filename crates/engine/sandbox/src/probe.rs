@@ -100,10 +100,11 @@ pub(crate) fn no_cgroups(why: &str) -> Capability {
         name: GROUPS.into(),
         works: false,
         found: why.to_owned(),
-        lost: "no limit on processor time or i/o; memory is limited per process (its private memory with 8 MiB for each thread, not what it shares, keeps in files in memory, pipes or \
-               sockets) and processes per user, instead of per run together; memory peaks are those of the largest process; \
-               hand down a control group that may be written"
-            .into(),
+        lost: format!(
+            "no limit on processor time or i/o; memory is limited per process (its private memory with 8 MiB for each thread, not what it shares, keeps in files in memory, pipes or \
+               sockets) and processes per user, instead of per run together; memory peaks are those of the largest process; {}",
+            crate::hints::no_groups()
+        ),
         required: false,
     }
 }

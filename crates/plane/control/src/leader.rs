@@ -487,6 +487,7 @@ fn size_of(command: &Command) -> usize {
             .iter()
             .map(|r| 64 + r.result.as_ref().map_or(0, |t| t.len()) + r.stderr_tail.len())
             .sum(),
+        Command::RetryWith { spec, .. } => 4096 + spec_size(spec),
         _ => 256,
     }
 }

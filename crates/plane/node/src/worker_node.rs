@@ -58,6 +58,7 @@ pub struct WorkerNode {
     /// Its cluster.
     pub cluster: ClusterId,
     runtime: Arc<ProcessRuntime>,
+    runs_end: bool,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
     _lock: File,
@@ -85,6 +86,7 @@ pub fn start_worker(
                 "{data} is the directory of a server, and this is to be a worker"
             )));
         }
+        let runs_end = config.runs_end_with_node;
         let mut config = config;
         config.join = Some(joining.clone());
         let kept = Membership::load(data).map_err(NodeError::Member)?;
@@ -112,6 +114,7 @@ pub fn start_worker(
             name: own.name,
             cluster,
             runtime,
+            runs_end,
             stop,
             tasks,
             _lock: lock,
@@ -189,7 +192,12 @@ async fn known_root(
 }
 
 impl WorkerNode {
-    /// Stops in order. What runs goes on, and is taken up again at the next start.
+    /// Which tasks no sandbox can be made for here.
+    pub fn lacking(&self) -> prism_worker::PlainInstead {
+        prism_worker::lacking(&prism_runtime::Runtime::capabilities(&*self.runtime))
+    }
+
+    /// Stops in order. What runs goes on unless it ends with the node, and is taken up again at the next start.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.cancel();
@@ -198,7 +206,12 @@ impl WorkerNode {
                     tracing::warn!("a part of the node does not stop; going on without it");
                 }
             }
-            drop(self.runtime);
+            if self.runs_end {
+                let _ended_or_panicked = tokio::task::spawn_blocking(move || {
+                    prism_runtime::Runtime::shutdown(&*self.runtime)
+                })
+                .await;
+            }
         })
     }
 }

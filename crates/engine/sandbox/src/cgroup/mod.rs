@@ -296,7 +296,8 @@ fn sweep(driver: &dyn Driver) {
 }
 
 /// What is lost without sets of processors.
-const NO_SETS: &str = "a run that is always at its cpu limit is not kept off its neighbours' processors; mount or hand down the cpuset controller";
+const NO_SETS: &str =
+    "a run that is always at its cpu limit is not kept off its neighbours' processors";
 
 /// Processors, in order, as the kernel lists them: `0,2-4`.
 fn list(cpus: &[usize]) -> String {

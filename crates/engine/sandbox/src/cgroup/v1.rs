@@ -480,7 +480,11 @@ impl Driver for V1 {
                 self.cpu.as_ref(),
                 "runs with a cpu limit are refused; mount the cpu controller",
             ),
-            line("cpuset", self.cpuset.as_ref(), super::NO_SETS),
+            line(
+                "cpuset",
+                self.cpuset.as_ref(),
+                &format!("{}; mount the cpuset controller", super::NO_SETS),
+            ),
             line(
                 "io",
                 self.io.as_ref(),

@@ -297,7 +297,7 @@ impl Driver for V2 {
             .iter()
             .map(|c| {
                 let lost = match *c {
-                    "cpuset" => super::NO_SETS.to_owned(),
+                    "cpuset" => format!("{}; {HAND_DOWN}", super::NO_SETS),
                     "cpu" => format!("no limit on processor time; {HAND_DOWN}"),
                     c => format!("runs with a limit of {c} are refused; {HAND_DOWN}"),
                 };

@@ -1,0 +1,38 @@
+//! The last lines of the greeting: what this node cannot do, and what becomes of its work when it is stopped.
+
+use prism_node::PlainInstead;
+
+use crate::settings::{Mode, Settings};
+
+pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
+    let cannot = match lacking {
+        PlainInstead::All => Some(
+            "warning: no sandbox can be made here, so work that wants one waits for another node; see: prismctl doctor",
+        ),
+        PlainInstead::WithDisk => Some(
+            "warning: no sandboxes with files on disk can be made in this data directory; see: prismctl doctor",
+        ),
+        PlainInstead::None => None,
+    };
+    let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: loginctl enable-linger");
+    let end = after_stop(settings);
+    let lines: Vec<&str> = [cannot, logout, Some(&end)].into_iter().flatten().collect();
+    lines.join("\n  ")
+}
+
+/// What becomes of its work when it is stopped.
+fn after_stop(settings: &Settings) -> String {
+    if settings.mode == Mode::Dev {
+        return "Ctrl-C ends it and everything it runs".to_owned();
+    }
+    if crate::container_init::ends_all() {
+        return "what it runs ends with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
+    }
+    match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
+        Some(unit) => format!(
+            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
+        ),
+        None => "what it runs goes on when it is stopped, and is taken up again at the next start"
+            .to_owned(),
+    }
+}

@@ -56,11 +56,19 @@ if [ "$left $ended" = " 0" ]; then
 else
     echo "FAILED a server that is a container's first process: it ended with $ended and left as zombies: $left"
 fi
-# As a pod with runAsUser and fsGroup has it: no home, and a volume that hands its group down.
-install -d -m 2775 -g 2000 "$run/volume"
-if docker run --rm --network none -v "$programs:/programs:ro" -e PATH=/programs:/usr/bin:/bin -u 10001:10001 --group-add 2000 \
-    -v "$run/volume:/var/lib/prism" --security-opt seccomp=unconfined prism-checks timeout 120 sh -c 'prismd --bootstrap --api=127.0.0.1:0 &
-    until prismctl info; do sleep 0.5; done; prismctl run --disk 10Mi -- true && test -e /var/lib/prism/server/format' > "$run/pod" 2>&1; then
+# As a pod with runAsUser and fsGroup has it: no home, and a volume that is given to that group at each start.
+pod() {
+    lines=$1
+    shift
+    chgrp -hR 2000 "$run/volume" && chmod -R g+rwX "$run/volume" && find "$run/volume" -type d -exec chmod g+s {} + &&
+        docker run --rm --network none -v "$programs:/programs:ro" -e PATH=/programs:/usr/bin:/bin -u 10001:10001 --group-add 2000 \
+            -v "$run/volume:/var/lib/prism" --security-opt seccomp=unconfined "$@" prism-checks timeout 120 sh -ec "
+            prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.5; done; $lines" > "$run/pod" 2>&1
+}
+mkdir "$run/volume"
+if pod 'prismctl run --disk 10Mi -- true; test -e /var/lib/prism/server/format
+    prismctl sandbox create --name box; prismctl sandbox exec box -- touch kept; prismctl sandbox stop box' &&
+    pod 'prismctl sandbox start box; prismctl sandbox exec box -- mv kept moved' --read-only; then
     echo "ok a server of an id without an account keeps its data and runs tasks on a shared volume"
 else
     echo "FAILED a server of an id without an account: $(tail "$run/pod")"

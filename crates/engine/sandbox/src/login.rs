@@ -75,3 +75,12 @@ pub fn ends_at_logout() -> bool {
     std::fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(&manager))
         && !lingers(uid)
 }
+
+/// The same of this account's own service, if that runs.
+pub fn own_server_ends_at_logout() -> bool {
+    let uid = rustix::process::getuid().as_raw();
+    let service = format!(
+        "/sys/fs/cgroup/user.slice/user-{uid}.slice/user@{uid}.service/app.slice/prismd.service"
+    );
+    Path::new(&service).exists() && !lingers(uid)
+}

@@ -465,7 +465,7 @@ pub fn new_session_keyring() -> io::Result<()> {
     check_long(unsafe { libc::syscall(libc::SYS_keyctl, 1, anonymous) }).map(drop)
 }
 
-/// A descriptor that is readable when a child has ended. Blocks SIGCHLD in this process.
+/// A descriptor that is readable when a child has ended or this process is asked to. Blocks SIGCHLD and SIGTERM in this process.
 ///
 /// # Errors
 /// The kernel's.
@@ -476,6 +476,7 @@ pub fn child_signals() -> io::Result<OwnedFd> {
     let fd = check(unsafe {
         libc::sigemptyset(&raw mut set);
         libc::sigaddset(&raw mut set, libc::SIGCHLD);
+        libc::sigaddset(&raw mut set, libc::SIGTERM);
         libc::sigprocmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut());
         libc::signalfd(-1, &raw const set, libc::SFD_CLOEXEC | libc::SFD_NONBLOCK)
     })?;

@@ -272,6 +272,13 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                 let why = "the server stops, and the task is not over";
                 return Err(Refusal::new(Reason::NotLeader, why).retryable());
             }
+            if task.attempt == 0 && task.state.is_final() {
+                let why = format!(
+                    "task {index} of job {text} is {} and never ran; see why: prismctl explain {text}",
+                    task.state
+                );
+                return Err(Refusal::new(Reason::WrongState, why));
+            }
             return Err(Refusal::new(
                 Reason::WrongState,
                 format!("task {index} of job {text} has had {} attempts, so there is no such output yet", task.attempt),

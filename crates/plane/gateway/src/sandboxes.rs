@@ -109,7 +109,13 @@ pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>>
             format!("the files of sandbox {id} are on a node that is offline: prismctl node ls"),
         ));
     }
-    let state = submit::past(app, id, &[SandboxState::Stopping]).await;
+    let mut state = submit::past(app, id, &[SandboxState::Stopping]).await;
+    // Right after a reboot its node has not told of its end yet.
+    if state == Some(SandboxState::Running)
+        && place_of(app, id, true).await?.node.is_stopped(id).await?
+    {
+        state = submit::past(app, id, &[SandboxState::Running]).await;
+    }
     if node.is_some()
         && state.is_some_and(SandboxState::is_final)
         && !place_of(app, id, true).await?.node.is_stopped(id).await?

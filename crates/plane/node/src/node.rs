@@ -344,7 +344,10 @@ pub(crate) fn open_worker(
     identity: &identity::Identity,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
-    let files = EngineFiles::open(&data.join("images")).map_err(NodeError::Files)?;
+    let images = data.join("images");
+    prism_worker::make_own(&images)
+        .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
+    let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
     let files = Arc::new(files);
     let mut settings =
         prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));

@@ -26,4 +26,5 @@ mod spread;
 
 pub use config::{Config, PlainInstead};
 pub use facts::{Meter, capacity, facts, lacking, memory};
+pub use scratch::make_own;
 pub use session::{Worker, WorkerError};

@@ -124,7 +124,7 @@ impl std::error::Error for ContextError {}
 pub fn path() -> Result<PathBuf, ContextError> {
     dirs::config().map(|d| d.join("contexts.toml")).ok_or_else(|| {
         ContextError(
-            "cannot tell where the contexts file is: neither XDG_CONFIG_HOME nor a home directory is set"
+            "cannot tell where the contexts file is: XDG_CONFIG_HOME is not set, and there is no home directory to write in"
                 .to_owned(),
         )
     })

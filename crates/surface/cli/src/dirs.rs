@@ -53,7 +53,7 @@ pub fn config() -> Option<PathBuf> {
         let own = rustix::process::geteuid();
         match config.exists() || is_writable(&config) {
             true => Some(config),
-            false => own_temporary(own.as_raw()),
+            false => own_temporary(own.as_raw()).or_else(|| Some(volume()?.join("config"))),
         }
     })
 }
@@ -66,13 +66,18 @@ pub fn state() -> Option<PathBuf> {
         let own = rustix::process::geteuid();
         match own.is_root() {
             true if is_anothers(&state) => Some(PathBuf::from("/root").join(".local/state/prism")),
-            _ if !is_writable(&state) => own_temporary(own.as_raw()),
+            _ if !is_writable(&state) => own_temporary(own.as_raw()).or_else(volume),
             _ => Some(state),
         }
     })
 }
 
 const OF_MACHINE: &str = "/var/lib/prism";
+
+/// The one place that may be written in a container whose root is read-only.
+fn volume() -> Option<PathBuf> {
+    Some(PathBuf::from(OF_MACHINE)).filter(|dir| is_writable(dir))
+}
 
 /// Beneath which this account's servers keep their data unless told otherwise.
 ///
@@ -84,7 +89,7 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         PathBuf::from(OF_MACHINE)
     } else {
         state().ok_or(
-            "neither XDG_STATE_HOME nor a home directory is set: say where to keep data with --data-dir",
+            "XDG_STATE_HOME is not set, and there is no home directory to write in: say where to keep data with --data-dir",
         )?
     };
     // What a server keeps must not go with a reboot or a container.

@@ -56,5 +56,21 @@ fn is_young(process: &Path, now: f64) -> bool {
     let began = began.and_then(|ticks| ticks.parse::<f64>().ok());
     let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
     let is_worker = String::from_utf8_lossy(&line).contains("worker");
-    name.ends_with("(prismd") && !is_worker && began.is_some_and(|at| now - at / TICKS < YOUNG)
+    name.ends_with("(prismd")
+        && !is_worker
+        && began.is_some_and(|at| now - at / TICKS < YOUNG)
+        && tells_us(process)
+}
+
+/// Whether it will write the contexts that are read here.
+fn tells_us(process: &Path) -> bool {
+    let Ok(variables) = std::fs::read(process.join("environ")) else {
+        return true;
+    };
+    let its = variables
+        .split(|byte| *byte == 0)
+        .find_map(|pair| pair.strip_prefix(b"XDG_CONFIG_HOME="));
+    let ours = std::env::var_os("XDG_CONFIG_HOME");
+    its.zip(ours)
+        .is_none_or(|(its, ours)| its == ours.as_encoded_bytes())
 }

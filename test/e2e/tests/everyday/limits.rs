@@ -34,3 +34,15 @@ same "$(prismctl job results fit -o csv | tries)" 'attempt 1 1 2'"#
     server.restart();
     server.bash("prismctl job get fit -o json | grep 300Mi");
 }
+
+#[test]
+fn a_file_goes_on_after_a_retry_by_hand_and_another_job_of_its_name() {
+    Server::start().bash(&format!(
+        r#"{FILE}
+file 64Mi; ends 3 prismctl run fit.yaml
+prismctl job retry fit --memory 900Gi 2>&1 | grep cancel
+file 256Mi; fails 'not over' prismctl run fit.yaml
+prismctl job cancel fit; prismctl run --name fit -- true
+same "$(prismctl run fit.yaml -o csv | tries)" 'attempt 1 1 2'"#
+    ));
+}

@@ -52,3 +52,35 @@ fn a_task_is_followed_however_long_it_waits() {
 prismctl job submit --name first -- sleep 12; prismctl job submit --name second --after first -- echo late
 same "$(prismctl --timeout 5s job logs second --follow)" late"#);
 }
+
+#[test]
+fn who_follows_all_tasks_gets_the_last_attempt_of_each() {
+    Server::start().bash(r#"
+prismctl job submit --name twice --array 2 --retries 1 -- sh -c 'echo {index}-$PRISM_ATTEMPT; sleep 1; test $PRISM_ATTEMPT = 2'
+prismctl job logs twice --out files -f & same "$(prismctl job logs twice --all -f | xargs)" '0-2 1-2'
+wait $!; same "$(cat files/* | xargs)" '0-2 1-2'"#);
+}
+
+#[test]
+fn a_later_task_that_is_followed_loses_nothing_while_an_earlier_one_runs() {
+    Server::start().bash(r#"
+prismctl job submit --name large --array 2 --cpu 500m -- sh -c 'sleep $((12 - {index} * 4)); head -c 20000000 /dev/zero'
+same "$(prismctl job logs large --all -f | wc -c)" 40000000"#);
+}
+
+#[test]
+fn several_jobs_that_are_waited_for_are_one_document() {
+    Server::start().bash(r#"
+prismctl job submit --name a -- true; prismctl job submit --name b -- true
+same "$(prismctl job wait a b -o json | python3 -c 'import json, sys; print(*(job["name"] for job in json.load(sys.stdin)))')" 'a b'"#);
+}
+
+#[test]
+fn results_are_followed_through_a_restart_each_once() {
+    let mut server = Server::start();
+    server.bash("prismctl job submit --name two --array 2 --cpu 100m -- sleep {index}000
+(prismctl --timeout 2m job results two -f -o ndjson > lines 2> said && touch whole &) > /dev/null 2>&1; soon test -s lines");
+    server.stop();
+    server.restart();
+    server.bash("prismctl job cancel two; soon test -e whole; same $(wc -l < lines) 2");
+}

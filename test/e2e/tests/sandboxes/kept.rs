@@ -75,8 +75,10 @@ fn files_outlast_a_reboot() {
     let data = server.place.data();
     server.bash(&format!("cd {}; {ANOTHER_BOOT}", data.display()));
     server.restart();
-    server.bash("soon fails 'sandbox start box' inside true; sb ls | grep box; soon sb start box; inside 'grep work f'
-fails restarted timeout 60 prismctl sandbox attach box $(cat command)");
+    server.bash(
+        "sb ls | grep box; sb start box; inside 'grep work f'
+fails restarted timeout 60 prismctl sandbox attach box $(cat command)",
+    );
 }
 
 /// Makes the journals those of an earlier boot.
@@ -123,4 +125,18 @@ fn programs_save_their_work_when_the_server_ends_all() {
     server.stop();
     server.restart();
     server.bash("soon fails 'sandbox start box' inside true; soon sb start box; inside 'ls saved'");
+}
+
+#[test]
+fn programs_save_their_work_when_the_machine_shuts_down() {
+    let server = with_box(
+        r#"sb exec -d box -- bash -c 'trap "sleep 0.5; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
+    );
+    server.bash(&format!(
+        "prismctl job submit --name long -- sh -c 'test $PRISM_ATTEMPT != 1 || sleep 600'
+kill $(pgrep -f '^/proc/self/exe supervise {}/')
+soon fails 'sandbox start box' inside true; soon sb start box; soon inside 'ls saved'
+prismctl job get long | grep -E 'COMPLETED|RUNNING|QUEUED'",
+        server.place.data().display()
+    ));
 }

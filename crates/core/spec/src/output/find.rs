@@ -96,6 +96,18 @@ impl Iterator for Objects<'_> {
             let from = start_of_line(output, end);
             self.end = from.saturating_sub(1);
             let line = output[from..end].trim_ascii();
+            if line == b"]"
+                && output[from] == b']'
+                && output[..from].trim_ascii_end().ends_with(b"}")
+            {
+                match list_start(output, from) {
+                    Some(start) => {
+                        self.end = start.saturating_sub(1);
+                        return Some(Err("it is a list; print it inside of an object".to_owned()));
+                    }
+                    None => self.is_whole = false,
+                }
+            }
             if !line.ends_with(b"}") {
                 continue;
             }
@@ -120,6 +132,17 @@ impl Iterator for Objects<'_> {
     }
 }
 
+/// Where a list begins that is printed with its items indented, and closed at `last`.
+fn list_start(output: &[u8], mut last: usize) -> Option<usize> {
+    loop {
+        let end = last.checked_sub(1)?;
+        last = start_of_line(output, end);
+        if !output[last].is_ascii_whitespace() {
+            return output[last..end].ends_with(b"[").then_some(last);
+        }
+    }
+}
+
 /// Where the line begins that ends here. A progress bar writes its lines over each other.
 fn start_of_line(output: &[u8], end: usize) -> usize {
     let newline = output[..end]
@@ -135,12 +158,12 @@ pub(super) fn begins_object(line: &[u8]) -> Option<usize> {
         at += 2 + line[at + 2..].iter().position(u8::is_ascii_alphabetic)? + 1;
     }
     let open = at + line[at..].iter().position(|b| *b == b'{')?;
-    // A bar ends no line, so what is printed next stands right behind it. These are of tqdm and Keras.
+    // A bar ends no line, so what is printed next stands right behind it. These are of tqdm and Keras, or made by hand.
     let before = String::from_utf8_lossy(&line[at..open]);
     let is_bar = ["%|", "it/s", "s/it", "s/step", "ETA:"]
         .iter()
         .any(|mark| before.contains(mark));
-    (open == at || is_bar).then_some(open)
+    (open == at || is_bar || before.ends_with('%')).then_some(open)
 }
 
 /// Where the object begins whose last line begins here: at the nearest line that opens one and is indented no deeper.
@@ -212,6 +235,15 @@ mod tests {
         );
         let diverged = b"{\"loss\": 0.5}\n{\"loss\": NaN}\n";
         assert_eq!(last_with(diverged, "loss").as_deref(), Some("null"));
+    }
+
+    #[test]
+    fn an_item_of_a_list_is_no_result() {
+        let list = "[\n  {\n    \"x\": 1\n  },\n  {\n    \"x\": 2\n  }\n]\n";
+        assert!(
+            matches!(last_object(list.as_bytes()), Last::Broken(why) if why.contains("a list"))
+        );
+        is(&format!("10%\r100%{{\"a\": 1}}\n{list}"), "{\"a\":1}");
     }
 
     #[test]

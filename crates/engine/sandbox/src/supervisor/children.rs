@@ -59,12 +59,15 @@ impl Supervisor {
     }
 
     /// The children that signals tell of: at least one if any has ended, but not all, as signals are joined.
-    fn read_signals(&self) -> Vec<u32> {
+    /// SIGTERM is how a machine that shuts down, or a logout, ends all work.
+    fn read_signals(&mut self) -> Vec<u32> {
         let mut told = Vec::new();
         let mut records = [0; RECORD * 8];
         while let Ok(n) = rustix::io::read(&self.signals, &mut records) {
             for record in records[..n].chunks_exact(RECORD) {
-                if let Some(Ok(pid)) = record.get(CHILD).map(<[u8; 4]>::try_from) {
+                if record.starts_with(&libc::SIGTERM.to_ne_bytes()) {
+                    self.shut_down();
+                } else if let Some(Ok(pid)) = record.get(CHILD).map(<[u8; 4]>::try_from) {
                     told.push(u32::from_ne_bytes(pid));
                 }
             }

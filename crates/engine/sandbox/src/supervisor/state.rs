@@ -328,7 +328,10 @@ impl Supervisor {
                 run.exited = Some(RunReport {
                     cause: StopCause::Lost,
                     wall: now().since(run.started),
-                    ..RunReport::not_started(run.started, "its supervisor died while it ran")
+                    ..RunReport::not_started(
+                        run.started,
+                        "its machine was restarted, or its supervisor died while it ran",
+                    )
                 });
                 self.journal.note(&Record::Run(run.clone()));
             }

@@ -5,6 +5,7 @@ pub mod doc;
 pub mod human;
 pub mod live;
 pub mod screen;
+pub mod spool;
 pub mod table;
 pub mod text;
 pub mod written;

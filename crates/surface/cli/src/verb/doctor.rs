@@ -108,6 +108,9 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     } else {
         out.doc(&document(&host, &capabilities, &contexts), Table::fields)?;
     }
+    if prism_sandbox::own_server_ends_at_logout() {
+        out.note("this account's server ends with all its work at the last logout, unless: loginctl enable-linger");
+    }
     if let Some(trouble) = file_trouble {
         out.note(&trouble);
     }

@@ -1,6 +1,7 @@
 //! `job logs`: the output of one task as it is, or as it comes.
 
 mod all;
+mod in_order;
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -45,7 +46,7 @@ pub struct LogsArgs {
     /// Its standard error instead of its standard output
     #[arg(long)]
     stderr: bool,
-    /// Go on until it ends, through all its attempts
+    /// Go on until it ends; one task is followed through all its attempts
     #[arg(short, long)]
     pub(super) follow: bool,
 }
@@ -74,19 +75,19 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     Ok(copied.exit())
 }
 
-/// Follows what the first task of a job writes to a stream, through all its attempts; `write` gets nothing but an empty piece where one begins.
+/// Follows what a task of a job writes to a stream, through all its attempts; `write` gets nothing but an empty piece where one begins.
 ///
 /// # Errors
 /// What the server says, or `write`.
 pub async fn follow_output(
     server: &Server,
-    job: &str,
+    (job, task): (&str, u32),
     stream: Stream,
     out: &Out,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Copied, Failure> {
     let mut query = LogsQuery {
-        task: Some(0),
+        task: Some(task),
         stream: Some(stream),
         offset: Some(0),
         follow: true,
@@ -97,7 +98,8 @@ pub async fn follow_output(
         let begun = Cell::new(false);
         let open = async |q: &LogsQuery| {
             let bytes = server.client().jobs().logs(job, q).await?;
-            begun.set(true);
+            // Not where it goes on after a broken connection.
+            begun.set(q.offset == Some(0));
             Ok(bytes)
         };
         let mut each = |data: &[u8]| {

@@ -3,6 +3,7 @@
 pub mod here;
 mod logs;
 mod many;
+mod result_lines;
 mod results;
 mod retry;
 mod submit;
@@ -28,6 +29,8 @@ pub use what::WhatArgs;
 
 /// Label by which `run` finds its runs again.
 pub const RUN_LABEL: &str = "prism-run-digest";
+/// The same without its limits.
+pub const WORK_LABEL: &str = "prism-run-work";
 
 /// Submit jobs, look at them, and get their results.
 #[derive(Subcommand, Debug)]
@@ -301,7 +304,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         .labels
         .iter()
         // That of `prismctl run` is its own affair.
-        .filter(|(k, _)| ![RUN_LABEL, prism_spec::REVISION_LABEL].contains(&k.as_str()))
+        .filter(|(k, _)| ![RUN_LABEL, WORK_LABEL, prism_spec::REVISION_LABEL].contains(&k.as_str()))
         .map(|(k, v)| format!("{k}={v}"))
         .collect();
     if !labels.is_empty() {

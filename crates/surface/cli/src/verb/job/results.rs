@@ -6,6 +6,7 @@ use prism_types::{Millis, Reason, TaskState, exit_text, telling_with};
 use serde_json::Value;
 
 use super::id_of;
+use super::result_lines::ResultLines;
 use super::wait::scalar;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::csv::Columns;
@@ -44,18 +45,17 @@ const SHORT: usize = 10;
 /// What the server says, or when the output cannot be written.
 pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     let state = args.state.as_ref().map(|s| s.to_uppercase());
+    if !args.follow {
+        note_rest(&args.job, server, out).await?;
+    }
     if out.format == Format::Csv {
         return csv(&args.job, state.as_deref(), args.follow, server, out).await;
     }
-    let jobs = server.client().jobs();
-    let mut lines = jobs
-        .results(&args.job, state.as_deref(), args.follow)
-        .await?;
+    let mut lines = ResultLines::open(server, &args.job, state.as_deref(), args.follow).await?;
     let mut part = Vec::new();
     let mut first = true;
     let mut headed = false;
-    while let Some(line) = lines.next_raw().await? {
-        let value = parsed(&line)?;
+    while let Some((line, value)) = lines.next().await? {
         match out.format {
             Format::Ndjson | Format::Csv => {
                 out.print(&doc::json_line_of(&String::from_utf8_lossy(&line)))?
@@ -105,6 +105,19 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     Ok(Exit::Ok)
 }
 
+/// Says so where some tasks have results and others are still to come.
+async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<(), Failure> {
+    let counts = server.client().jobs().get(job).await?.counts;
+    if (1..counts.total).contains(&counts.done()) {
+        out.note(&format!(
+            "only {} of {} tasks are over; --follow waits for the rest",
+            counts.done(),
+            counts.total
+        ));
+    }
+    Ok(())
+}
+
 /// How a job stands that is not over.
 async fn unfinished(job: &str, server: &Server) -> Option<String> {
     let view = server.client().jobs().get(job).await.ok();
@@ -138,9 +151,9 @@ pub async fn csv(job: &str, state: Option<&str>, follow: bool, server: &Server, 
     let jobs = server.client().jobs();
     let mut columns = Columns::with(OWN);
     let job = &*id_of(job, server).await?;
-    let mut lines = jobs.results(job, state, follow).await?;
-    while let Some(line) = lines.next_raw().await? {
-        columns.see(&parsed(&line)?);
+    let mut lines = ResultLines::open(server, job, state, follow).await?;
+    while let Some((_, value)) = lines.next().await? {
+        columns.see(&value);
     }
     out.foreign(columns.header().as_bytes())?;
     let mut lines = jobs.results(job, state, false).await?;

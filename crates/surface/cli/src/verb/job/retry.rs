@@ -38,7 +38,14 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<
             .maybe("memory", args.memory)
             .maybe("disk", args.disk)
             .maybe("timeout", args.time_limit.as_ref());
-        act(ask, server, out).await
+        act(ask, server, out).await?;
+        let job = job.split('.').next().unwrap_or(job);
+        if let Some(why) = super::never(&super::id_of(job, server).await?, server).await {
+            out.note(&format!(
+                "{why}; to ask for less, first: prismctl job cancel {job}"
+            ));
+        }
+        Ok(())
     };
     several::each(&args.jobs, ("run again", "prismctl job ls"), out, retry).await?;
     out.note("they run again with the files that were submitted; for changed ones, submit anew");

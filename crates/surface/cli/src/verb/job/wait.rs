@@ -13,7 +13,7 @@ use super::{many, one};
 use crate::environment::note_missing;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::live::{Live, Progress};
-use crate::output::{Out, human, written};
+use crate::output::{Format, Out, Table, human, written};
 use crate::server::{Server, typed};
 use crate::signals::is_hangup_ignored;
 use crate::unsent::Origin;
@@ -63,6 +63,10 @@ pub async fn all(args: &WaitArgs, server: &Server, out: &Out) -> Done {
         ids.push(job.id.to_string());
     }
     let mut worst = Exit::Ok;
+    // Several are one document, where a form has no place for one after the other.
+    let is_list = (ids.len() > 1 || args.group.is_some())
+        && matches!(out.format, Format::Json | Format::Yaml | Format::Csv);
+    let mut list = Vec::new();
     if let Some(group) = &args.group {
         let all = many::of_group(group, server, false).await?;
         let (over, others): (Vec<_>, Vec<_>) = all.iter().partition(|job| job.status.is_final());
@@ -75,28 +79,39 @@ pub async fn all(args: &WaitArgs, server: &Server, out: &Out) -> Done {
             ));
         }
         worst = over.iter().map(|job| ended(job.status)).fold(worst, worse);
+        list.extend(over.iter().map(|job| serde_json::json!(job)));
         ids.extend(others.iter().map(|job| job.id.to_string()));
     }
     let each = async {
         for job in &ids {
-            let exit = run(job, &Origin::unknown(), server, out).await?;
+            let show = |answer: &Value| {
+                if !is_list {
+                    return one(answer, out);
+                }
+                list.push(answer.clone());
+                Ok(())
+            };
+            let exit = wait(job, &Origin::unknown(), show, server, out).await?;
             if exit == Exit::Interrupted {
                 return Ok(exit);
             }
             worst = worse(worst, exit);
         }
-        Ok(worst)
+        Done::Ok(worst)
     };
-    let Some(limit) = args.time_limit else {
-        return each.await;
+    let exit = match args.time_limit {
+        None => each.await?,
+        Some(limit) => tokio::time::timeout(Duration::from_millis(limit.0), each)
+            .await
+            .unwrap_or_else(|_| {
+                out.note(&format!("waited for {limit}; what is not over goes on"));
+                Ok(Exit::Program(TIMED_OUT))
+            })?,
     };
-    match tokio::time::timeout(Duration::from_millis(limit.0), each).await {
-        Ok(done) => done,
-        Err(_) => {
-            out.note(&format!("waited for {limit}; what is not over goes on"));
-            Ok(Exit::Program(TIMED_OUT))
-        }
+    if is_list {
+        out.doc(&Value::Array(list), Table::fields)?;
     }
+    Ok(exit)
 }
 
 /// The worse of two; some tasks that completed are better than none.
@@ -113,6 +128,16 @@ fn worse(a: Exit, b: Exit) -> Exit {
 /// # Errors
 /// What the server says, or when the output cannot be written.
 pub async fn run(job: &str, origin: &Origin, server: &Server, out: &Out) -> Done {
+    wait(job, origin, |answer| one(answer, out), server, out).await
+}
+
+async fn wait(
+    job: &str,
+    origin: &Origin,
+    show: impl FnOnce(&Value) -> Result<(), Failure>,
+    server: &Server,
+    out: &Out,
+) -> Done {
     let first = server.ask(Ask::new(Op::JobGet).at(job)).await?;
     let view: JobView = typed(&first)?;
     let id = view.id.to_string();
@@ -126,7 +151,7 @@ pub async fn run(job: &str, origin: &Origin, server: &Server, out: &Out) -> Done
         return Ok(Exit::Interrupted);
     }
     let answer = server.ask(Ask::new(Op::JobGet).at(&*id)).await?;
-    one(&answer, out)?;
+    show(&answer)?;
     let over: JobView = typed(&answer)?;
     if over.counts.failed > 0 {
         out.note(&format!(

@@ -1,8 +1,6 @@
 //! A script or command that runs once: what it prints is printed as it comes, as when it is started by hand.
 
-use std::fs::File;
 use std::io::{Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
 
 use prism_api::Stream;
 use prism_spec::Work;
@@ -10,10 +8,10 @@ use prism_types::TaskState;
 
 use super::drive::Drive;
 use super::result;
-use crate::dirs;
+
 use crate::exit::{Exit, Failure};
 use crate::output::screen::Screen;
-use crate::output::{Format, Out};
+use crate::output::{Format, Out, spool};
 use crate::server::Server;
 use crate::unsent::Origin;
 use crate::verb::job;
@@ -35,22 +33,17 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
     let (mut screen, mut errors) = (Screen::default(), Screen::default());
     let may_repeat = drive.submission.spec.retries > 0 || drive.is_resumed.get();
     let mut kept = match may_repeat && !out.terminal {
-        true => Some(unnamed_file()?),
+        true => Some(spool::unnamed_file()?),
         false => None,
     };
     let print = |piece: &[u8]| match &mut kept {
-        // Another attempt begins.
-        Some(kept) if piece.is_empty() => kept
-            .set_len(0)
-            .and_then(|()| kept.rewind())
-            .map_err(Failure::from),
-        Some(kept) => kept.write_all(piece).map_err(Failure::from),
+        Some(kept) => Ok(spool::write(kept, piece)?),
         None => out.own(false, &mut screen, piece),
     };
     let mut follow = job::Follow::unseen();
     let (printed, _, _) = tokio::try_join!(
-        job::follow_output(server, id, Stream::Stdout, out, print),
-        job::follow_output(server, id, Stream::Stderr, out, |piece| {
+        job::follow_output(server, (id, 0), Stream::Stdout, out, print),
+        job::follow_output(server, (id, 0), Stream::Stderr, out, |piece| {
             out.own(true, &mut errors, piece)
         }),
         follow.until_over(server, id, drive.often),
@@ -63,19 +56,6 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
     out.bytes(rest.0.as_bytes())?;
     let _ = std::io::stderr().write_all(rest.1.as_bytes());
     Ok(printed.exit() == Exit::Ok)
-}
-
-/// A file that goes with this process.
-fn unnamed_file() -> Result<File, Failure> {
-    let place = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let path = place.join(format!("output-{}", std::process::id()));
-    let made = dirs::make_private(&place).and_then(|()| {
-        let mut options = File::options();
-        options.read(true).write(true).create(true).truncate(true);
-        options.mode(0o600).open(&path)
-    });
-    let made = made.and_then(|file| std::fs::remove_file(&path).map(|()| file));
-    made.map_err(|e| Failure::file(format!("cannot keep the output in {}: {e}", path.display())))
 }
 
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.

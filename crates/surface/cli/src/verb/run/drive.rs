@@ -8,13 +8,13 @@ use prism_client::Ask;
 use prism_spec::Submission;
 use prism_types::{JobId, JobState, Reason};
 
-use super::by_hand;
+use super::{by_hand, limits};
 use crate::exit::Failure;
 use crate::listing::pages;
 use crate::output::{Out, human};
 use crate::server::{Server, typed, typed_all};
 use crate::unsent::Origin;
-use crate::verb::job::{self, Follow, RUN_LABEL as LABEL};
+use crate::verb::job::{self, Follow, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Runs of one file that are looked at.
 const RUNS_MAX: u32 = 10_000;
@@ -90,16 +90,34 @@ impl Drive<'_> {
         self.extend_or_submit(&runs, new, alone).await
     }
 
-    /// Goes on with the last job of its name, if the file only has other limits.
+    /// Goes on with the last run of this file with other limits.
     async fn with_other_limits(&self, alone: bool) -> Result<Option<String>, Failure> {
-        let Some(last) = self.runs_of_name(1).await?.pop() else {
+        let Some(work) = limits::work_digest(self.submission) else {
+            return Ok(None);
+        };
+        let ask = Ask::new(Op::JobList)
+            .query("label", format!("{WORK_LABEL}={work}"))
+            .query("namespace", &self.submission.spec.namespace);
+        let runs: Vec<JobView> = typed(&pages(self.server, &ask, 1).await?["items"])?;
+        let Some(last) = runs.into_iter().next() else {
             return Ok(None);
         };
         let id = last.id.to_string();
-        let last = self.server.client().jobs().get(&id).await?;
-        if !(alone || last.status.is_final())
-            || !super::limits::is_continued(&last, super::limits::of(&last), self.submission)
-        {
+        if !alone && !last.status.is_final() {
+            let text = format!("job {id} is this file with other limits, and is not over");
+            // Where all is well with it, two may be wanted side by side.
+            if last.counts.failed == 0 && !last.labels.contains_key(prism_spec::REVISION_LABEL) {
+                self.out
+                    .note(&format!("{text}; end it with: prismctl job cancel {id}"));
+                return Ok(None);
+            }
+            return Err(Failure::defect(text)
+                .because(Reason::WrongState, "")
+                .next(format!(
+                    "prismctl job cancel {id}, and this again: what completed stays; or --new"
+                )));
+        }
+        if !limits::is_partial(&last) {
             return Ok(None);
         }
         if !last.status.is_final() {
@@ -207,6 +225,8 @@ impl Drive<'_> {
         let mut submission = self.submission.clone();
         let labels = &mut submission.spec.labels;
         labels.insert(LABEL.to_owned(), self.digest.to_owned());
+        labels
+            .extend(limits::work_digest(self.submission).map(|work| (WORK_LABEL.to_owned(), work)));
         submission
     }
 
@@ -234,11 +254,7 @@ impl Drive<'_> {
         let again = last.counts.total - last.counts.completed;
         let answer = self
             .server
-            .ask(super::limits::retry(
-                last,
-                &self.submission.spec,
-                self.digest,
-            ))
+            .ask(limits::retry(last, &self.submission.spec, self.digest))
             .await;
         match answer {
             Ok(retried) => {
@@ -253,7 +269,10 @@ impl Drive<'_> {
                 Ok(true)
             }
             // Nothing of it can run again.
-            Err(e) if e.reason().is_some() => Ok(false),
+            Err(e) if e.reason().is_some() => {
+                self.out.note(&format!("starting anew: {}", e.message()));
+                Ok(false)
+            }
             Err(e) => Err(e),
         }
     }

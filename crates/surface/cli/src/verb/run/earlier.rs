@@ -44,14 +44,18 @@ impl Home {
                 .first()
                 .filter(|last| !last.is_locked())
                 .and_then(Self::view);
-            let run = view
-                .as_ref()
-                .and_then(|view| crate::server::typed(view).ok());
-            if run.is_some_and(|run| super::limits::is_continued(&run, earlier[0].limits(), file))
-                && let Some(_lock) = earlier[0].try_lock()?
-                && !prism_node::still_runs(&earlier[0].data())
+            let work = super::limits::work_digest(file);
+            let same = earlier.iter().take(TRIED as usize).find_map(|home| {
+                let run: prism_api::JobView = crate::server::typed(&home.view()?).ok()?;
+                (run.labels.get(crate::verb::job::WORK_LABEL)? == work.as_ref()?)
+                    .then_some((home, run))
+            });
+            if let Some((last, run)) = same
+                && super::limits::is_partial(&run)
+                && let Some(_lock) = last.try_lock()?
+                && !prism_node::still_runs(&last.data())
             {
-                return self.take_over(&earlier[0]);
+                return self.take_over(last);
             }
             if view.is_some_and(|v| {
                 v["status"] == JobState::PartiallyCompleted.as_str()

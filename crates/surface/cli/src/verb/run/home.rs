@@ -33,7 +33,7 @@ impl Home {
     /// When it is not known where a person's state is kept.
     pub fn of(digest: &str) -> Result<Self, Failure> {
         let state = dirs::state().ok_or_else(|| {
-            Failure::file("cannot tell where to keep the run: neither XDG_STATE_HOME nor a home directory is set")
+            Failure::file("cannot tell where to keep the run: XDG_STATE_HOME is not set, and there is no home directory to write in")
         })?;
         Ok(Self::beneath(state.join("run"), digest))
     }

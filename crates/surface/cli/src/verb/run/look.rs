@@ -94,9 +94,9 @@ pub async fn of_last(
                 let over = Failure::defect(format!(
                     "{job} ran here without a server, and is over; nothing was changed"
                 ));
-                return Some(Err(over
-                    .because(Reason::WrongState, "")
-                    .next("the same `prismctl run` runs what did not complete")));
+                return Some(Err(over.because(Reason::WrongState, "").next(
+                    "the same `prismctl run` runs what did not complete, also with other limits",
+                )));
             }
             Ok(Some(_lock)) => {
                 return Some(afterwards(&home, prism_node::capacity(&home.dir), out, work).await);

@@ -252,7 +252,7 @@ async fn here(
         let words = own_words();
         home.mark_unfinished(&words)?;
         home.note_sweep(&words, &submission.spec);
-        home.note_limits(&submission.spec);
+
         let drive = Drive {
             server: &server,
             submission,

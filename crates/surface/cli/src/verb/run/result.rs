@@ -103,10 +103,14 @@ pub async fn first_tasks(
 
 /// Puts the last line of its output in the place of a result that a completed task does not have.
 pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
-    for task in tasks
-        .iter_mut()
-        .filter(|t| t.result.is_none() && t.status == TaskState::Completed)
-    {
+    for task in tasks.iter_mut().filter(|t| {
+        t.result.is_none()
+            && t.status == TaskState::Completed
+            && !t
+                .message
+                .as_ref()
+                .is_some_and(|said| said.contains("result"))
+    }) {
         task.result = last_line(server, id, task.index).await.map(Value::String);
     }
 }

@@ -1,26 +1,113 @@
 //! `job logs --all` and `--out`: what every task printed, in the order of their numbers, as `parallel -k` has it.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 
-use prism_api::{NodeView, Op};
-use prism_client::{Ask, ByteStream, ClientError, LogsQuery};
+use futures::StreamExt;
+use prism_api::{NodeView, Op, Stream};
+use prism_client::{Ask, LogsQuery};
 use prism_types::{NodeState, Reason};
-use tokio::task::JoinHandle;
 
-use super::{Copied, LogsArgs, one};
+use super::in_order::{Held, Turn};
+use super::{Copied, LogsArgs, follow_output, one};
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::pages;
-use crate::output::{Out, human};
+use crate::output::{Out, human, spool};
 use crate::server::{Server, typed};
 
-/// Outputs that are asked for while an earlier one is written. Their bytes stay where they are until it is their turn.
-const AHEAD: usize = 16;
+/// Tasks that are read at once.
+const AHEAD: usize = 32;
 
-type Opened = JoinHandle<Result<ByteStream, ClientError>>;
+/// What reads the outputs of one job.
+struct Reader<'a> {
+    args: &'a LogsArgs,
+    server: &'a Server,
+    out: &'a Out,
+    id: String,
+    digits: usize,
+    turn: Turn,
+}
+
+impl Reader<'_> {
+    /// Writes a task's output to its file, or prints as much as its turn allows.
+    async fn task(&self, task: u32, held: &mut Held) -> Result<Copied, Failure> {
+        let Some(folder) = &self.args.out else {
+            return self
+                .read(task, |piece| {
+                    held.write(piece, self.turn.get() == Some(task), self.out)
+                })
+                .await;
+        };
+        // The order of the names is that of the tasks.
+        let name = format!("{task:0digits$}.{}", self.ending(), digits = self.digits);
+        to_file(&folder.join(name), self, task).await
+    }
+
+    fn ending(&self) -> &'static str {
+        if self.args.stderr { "err" } else { "out" }
+    }
+
+    async fn read(
+        &self,
+        task: u32,
+        mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+    ) -> Result<Copied, Failure> {
+        let Self {
+            args,
+            server,
+            out,
+            id,
+            ..
+        } = self;
+        if args.follow {
+            let stream = if args.stderr {
+                Stream::Stderr
+            } else {
+                Stream::Stdout
+            };
+            return follow_output(server, (id, task), stream, out, write).await;
+        }
+        let open = async |query: &LogsQuery| Ok(server.client().jobs().logs(id, query).await?);
+        one(
+            args,
+            task,
+            out,
+            |piece| {
+                if piece.is_empty() {
+                    Ok(())
+                } else {
+                    write(piece)
+                }
+            },
+            open,
+        )
+        .await
+    }
+
+    /// Says so where the folder has outputs that are none of this job.
+    fn note_others(&self, folder: &Path, total: u32) {
+        let is_other = |name: &str| {
+            name.rsplit_once('.').is_some_and(|(task, ending)| {
+                ending == self.ending()
+                    && task
+                        .parse::<u32>()
+                        .is_ok_and(|number| number >= total || task.len() != self.digits)
+            })
+        };
+        let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let others = files
+            .filter(|file| is_other(&file.file_name().to_string_lossy()))
+            .count();
+        if others > 0 {
+            self.out.note(&format!(
+                "{} also has {} of another job",
+                folder.display(),
+                human::plural(others as u64, "file")
+            ));
+        }
+    }
+}
 
 /// Writes them.
 ///
@@ -34,42 +121,35 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     if let Some(folder) = &args.out {
         std::fs::create_dir_all(folder).map_err(|e| cannot_write(folder, &e))?;
     }
-    let mut waiting: VecDeque<Option<Opened>> = VecDeque::new();
     // Without it each of those is waited for, and left out then.
-    let away = away(server, &id).await.unwrap_or_default();
-    let mut asked = 0;
+    let away = &away(server, &id).await.unwrap_or_default();
+    // A file or pipe must not get the lines of an attempt that fails.
+    let may_repeat = args.follow && job.spec.as_ref().is_some_and(|spec| spec["retries"] != 0);
+    let is_live = out.terminal || !may_repeat;
+    let reader = &Reader {
+        args,
+        server,
+        out,
+        id,
+        digits: total.saturating_sub(1).to_string().len(),
+        turn: Turn::new(is_live.then_some(0)),
+    };
+    let each = futures::stream::iter(0..total).map(|task| async move {
+        let mut held = Held::default();
+        let written = match away.get(&task) {
+            Some(node) => Err(Failure::defect(format!(
+                "task {task} ran on {node}, which is not connected"
+            ))
+            .because(Reason::Lost, "")),
+            None => reader.task(task, &mut held).await,
+        };
+        (task, held, written)
+    });
+    let mut each = each.buffered(AHEAD);
     let (mut missing, mut partial) = (0, false);
-    for task in 0..total {
-        // Whoever is followed waits for its reader, so only the one that is read is.
-        while !args.follow && asked < total && waiting.len() < AHEAD {
-            let (client, id, query) = (server.client().clone(), id.clone(), args.query(asked));
-            let open = async move { client.jobs().logs(&id, &query).await };
-            waiting.push_back((!away.contains_key(&asked)).then(|| tokio::spawn(open)));
-            asked += 1;
-        }
-        let ahead = Cell::new(waiting.pop_front().flatten());
-        if let Some(node) = away.get(&task) {
-            left_out(
-                &mut missing,
-                format!("task {task} ran on {node}, which is not connected"),
-                out,
-            );
-            continue;
-        }
-        let open = async |query: &LogsQuery| match ahead.take() {
-            Some(opened) => Ok(opened.await.map_err(|e| Failure::defect(e.to_string()))??),
-            None => Ok(server.client().jobs().logs(&id, query).await?),
-        };
-        let written = match &args.out {
-            None => one(args, task, out, |data| out.foreign(data), open).await,
-            Some(folder) => {
-                let ending = if args.stderr { "err" } else { "out" };
-                // The order of the names is that of the tasks.
-                let digits = total.saturating_sub(1).to_string().len();
-                let path = folder.join(format!("{task:0digits$}.{ending}"));
-                to_file(&path, args, task, out, open).await
-            }
-        };
+    while let Some((task, mut held, written)) = each.next().await {
+        held.print(out)?;
+        reader.turn.set(is_live.then_some(task + 1));
         match written {
             Ok(copied) => partial |= copied.exit() != Exit::Ok,
             Err(e)
@@ -82,6 +162,12 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
             }
             Err(e) => return Err(e),
         }
+    }
+    if let Some(folder) = &args.out {
+        reader.note_others(folder, total);
+    }
+    if !args.follow && !job.status.is_final() {
+        out.note("the job is not over; --follow waits for the rest");
     }
     if missing > 0 {
         out.note(&format!("without {}", human::plural(missing, "task")));
@@ -124,13 +210,7 @@ async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failu
 }
 
 /// A file that is there may be the only copy by now: it is replaced by a whole one only.
-async fn to_file(
-    path: &Path,
-    args: &LogsArgs,
-    task: u32,
-    out: &Out,
-    open: impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
-) -> Result<Copied, Failure> {
+async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<Copied, Failure> {
     let fail = |e| cannot_write(path, &e);
     let new = if path.exists() {
         path.with_added_extension("part")
@@ -138,19 +218,14 @@ async fn to_file(
         path.to_owned()
     };
     let mut file = File::create(&new).map_err(fail)?;
-    let copied = one(
-        args,
-        task,
-        out,
-        |data| file.write_all(data).map_err(fail),
-        open,
-    )
-    .await;
+    let copied = reader
+        .read(task, |piece| spool::write(&mut file, piece).map_err(fail))
+        .await;
     match &copied {
         Ok(copied) if copied.exit() == Exit::Ok || new == path => {
             std::fs::rename(&new, path).map_err(fail)?
         }
-        Ok(_) => out.note(&format!(
+        Ok(_) => reader.out.note(&format!(
             "{} stays; what is left is in {}",
             path.display(),
             new.display()

@@ -56,7 +56,7 @@ same "$(prismctl --timeout 5s job logs second --follow)" late"#);
 #[test]
 fn who_follows_all_tasks_gets_the_last_attempt_of_each() {
     Server::start().bash(r#"
-prismctl job submit --name twice --array 2 --retries 1 -- sh -c 'echo {index}-$PRISM_ATTEMPT; sleep 1; test $PRISM_ATTEMPT = 2'
+prismctl job submit --name twice --array 2 --retries 1 -- sh -c 'echo {index}-$PRISM_TASK_ATTEMPT; sleep 1; test $PRISM_TASK_ATTEMPT = 2'
 prismctl job logs twice --out files -f & same "$(prismctl job logs twice --all -f | xargs)" '0-2 1-2'
 wait $!; same "$(cat files/* | xargs)" '0-2 1-2'"#);
 }

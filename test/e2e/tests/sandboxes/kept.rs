@@ -133,7 +133,7 @@ fn programs_save_their_work_when_the_machine_shuts_down() {
         r#"sb exec -d box -- bash -c 'trap "sleep 0.5; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
     );
     server.bash(&format!(
-        "prismctl job submit --name long -- sh -c 'test $PRISM_ATTEMPT != 1 || sleep 600'
+        "prismctl job submit --name long -- sh -c 'test $PRISM_TASK_ATTEMPT != 1 || sleep 600'
 kill $(pgrep -f '^/proc/self/exe supervise {}/')
 soon fails 'sandbox start box' inside true; soon sb start box; soon inside 'ls saved'
 prismctl job get long | grep -E 'COMPLETED|RUNNING|QUEUED'",

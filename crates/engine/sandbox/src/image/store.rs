@@ -165,7 +165,10 @@ impl ImageStore {
     /// # Errors
     /// [`ImageError::NotFound`] when there is none.
     pub fn resolve(&self, name: &str) -> Result<LoadedImage, ImageError> {
-        let (name, digest) = match name.find("@sha256:") {
+        let (name, digest) = match name
+            .find("@sha256:")
+            .filter(|at| name.len() - at == "@sha256:".len() + 64)
+        {
             Some(at) => (&name[..at], Some(&name[at + 1..])),
             None => (name, None),
         };

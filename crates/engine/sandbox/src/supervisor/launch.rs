@@ -70,7 +70,11 @@ impl Supervisor {
                 self.tell_again(&launch.id);
                 continue;
             }
-            if self.queue.len() >= MAX_QUEUED || self.stopping {
+            // No fault of the run: the daemon takes it for lost when this process has ended.
+            if self.stopping {
+                continue;
+            }
+            if self.queue.len() >= MAX_QUEUED {
                 let why = "too many runs wait on this node; try again later";
                 self.refuse(launch.id, launch.logs, RunReport::not_started(now(), why));
                 continue;

@@ -191,12 +191,12 @@ fn what_a_program_leaves_running_may_go_on_printing() {
     let node = Node::new();
     node.rt().launch(vec![node.sandbox("box")]).unwrap();
     // More than a pipe holds.
-    let script = "(sleep 0.1; for i in 1 2 3; do head -c 100000 /dev/zero; done; echo $? > /work/ended) & echo started";
+    let script = "(until [ -e /work/go ]; do sleep 0.01; done; for i in 1 2 3; do head -c 100000 /dev/zero; done; echo $? > /work/ended) & echo started";
     let left = node.exec("left", "box", &["sh", "-c", script]);
     node.rt().exec(left).unwrap();
     node.wait_exit(&id("left"));
     assert_eq!(node.stdout("left"), "started\n");
-    let script = "while [ ! -s /work/ended ]; do sleep 0.01; done; cat /work/ended";
+    let script = "touch /work/go; while [ ! -s /work/ended ]; do sleep 0.01; done; cat /work/ended";
     let look = node.exec("look", "box", &["timeout", "20", "sh", "-c", script]);
     node.rt().exec(look).unwrap();
     node.wait_exit(&id("look"));

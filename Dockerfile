@@ -15,7 +15,9 @@ FROM ${PROGRAMS} AS programs
 FROM ${BASE}
 RUN command -v python3 || { apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*; }
 COPY --from=programs /out/bin/ /usr/bin/
-# A volume, because no overlay, which sandboxes are made of, can lie on the container's own.
+# A volume, because no overlay, which sandboxes are made of, can lie on the container's own. It is for whichever account the container runs as.
+RUN install -d -m 1777 /var/lib/prism
+ENV XDG_STATE_HOME=/var/lib
 VOLUME /var/lib/prism
 # The API, and where other machines join.
 EXPOSE 8008 4200

@@ -43,7 +43,7 @@ impl Bed {
         node.ready().await;
         let client = Client::new(
             &format!("http://{}", node.api),
-            Some(&node.token),
+            Some(&node.token()),
             ANSWER_WAIT,
         )?;
         Ok(Self { client, node, dir })

@@ -75,6 +75,11 @@ else
 fi
 check plain
 check plain -u 1000
+if said=$(docker run --rm --network none --read-only -u 1000 -v "$programs:/programs:ro" prism-checks /programs/prismctl run -- true 2>&1); then
+    echo "ok a run needs no place to write but the container's shared memory"
+else
+    echo "FAILED a run in a read-only container: $said"
+fi
 # As a devcontainer has it: a home, and a volume that is not where this account's data is.
 install -d -o 1000 "$run/unused"
 check account -u 1000 --security-opt seccomp=unconfined -v "$run/unused:/var/lib/prism"

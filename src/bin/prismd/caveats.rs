@@ -4,13 +4,19 @@ use prism_node::PlainInstead;
 
 use crate::settings::{Mode, Settings};
 
+/// The kind of file system that containers have as their own.
+const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
+
 pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let cannot = match lacking {
         PlainInstead::All => Some(
             "warning: no sandbox can be made here, so work that wants one waits for another node; see: prismctl doctor",
         ),
+        PlainInstead::WithDisk if settings.mode == Mode::Dev => Some(
+            "warning: sandboxes have their files in memory, without snapshots and gone at a stop, for this data directory can carry none; put it on a volume with --data-dir",
+        ),
         PlainInstead::WithDisk => Some(
-            "warning: no sandboxes with files on disk can be made in this data directory; see: prismctl doctor",
+            "warning: no sandboxes with files on disk can be made in this data directory; put it on a volume or local disk with --data-dir; see: prismctl doctor",
         ),
         PlainInstead::None => None,
     };
@@ -26,6 +32,9 @@ fn after_stop(settings: &Settings) -> String {
         return "Ctrl-C ends it and everything it runs".to_owned();
     }
     if crate::container_init::ends_all() {
+        if rustix::fs::statfs(&settings.data_dir).is_ok_and(|fs| fs.f_type == OVERLAY) {
+            return "warning: its data is on no volume, and is lost when this container is replaced".to_owned();
+        }
         return "what it runs ends with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {

@@ -31,9 +31,7 @@ pub(crate) fn end((directories, named): &(Vec<PathBuf>, bool)) -> Result<usize, 
             running = Some(data.display());
             continue;
         }
-        let mut config = Config::new(supervisor, Box::new(|_| {}));
-        config.only_ends = true;
-        let runtime = ProcessRuntime::open(config).map_err(|e| e.to_string())?;
+        let runtime = only_to_end(data)?;
         let known = runtime.observe().map_err(|e| e.to_string())?;
         let live = known.iter().filter(|run| run.exited.is_none()).count();
         let users = runtime.users();
@@ -51,6 +49,20 @@ pub(crate) fn end((directories, named): &(Vec<PathBuf>, bool)) -> Result<usize, 
         )),
         _ => Ok(ended.unwrap_or(0)),
     }
+}
+
+/// Ends the work of a server that learns at its start that it was taken out: it was given to others. Its files stay.
+pub(crate) fn after_removal(data: &Path) {
+    match only_to_end(data) {
+        Ok(runtime) => runtime.shutdown(),
+        Err(why) => tracing::warn!(why, "what runs here goes on; end it with: prismd end"),
+    }
+}
+
+fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
+    let mut config = Config::new(data.join("supervisor"), Box::new(|_| {}));
+    config.only_ends = true;
+    ProcessRuntime::open(config).map_err(|e| e.to_string())
 }
 
 /// Removes what the runs had for files. Some belong to other numbers than this account's, which could not remove them without Prism.

@@ -1,9 +1,11 @@
 //! `prismd`: the daemon. Parses flags, environment and file, starts a node, waits for the end.
 
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
 use std::process::ExitCode;
 
+mod announce;
+mod args;
 mod caveats;
 mod container_init;
 mod end;
@@ -13,13 +15,15 @@ mod journal;
 mod notify;
 mod places;
 mod settings;
+mod signals;
 
+use args::Args;
 use caveats::caveats;
 use clap::{CommandFactory, FromArgMatches};
-use prism_node::{Node, NodeConfig, NodeError};
-use prism_types::{Fault, Name, Reason};
-use settings::{Args, Mode, Settings};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use prism_node::{NodeConfig, NodeError};
+use prism_types::{Fault, Reason};
+use settings::{Mode, Settings};
+use signals::End;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -36,11 +40,12 @@ fn main() -> ExitCode {
         return ended;
     }
     prism_sys::memory::give_back_early();
+    let _the_old_one_holds = prism_sys::creds::raise_open_files();
     if std::env::var_os(prism_faults::VARIABLE).is_some_and(|v| v == "list") {
         print!("{}", prism_faults::list());
         return ExitCode::SUCCESS;
     }
-    let args = Args::command()
+    let args = prism_cli::without_empty_variables(Args::command())
         .try_get_matches()
         .and_then(|m| Args::from_arg_matches(&m));
     let args = match args {
@@ -177,6 +182,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.vault = settings.vault.clone();
     config.strict_join = settings.strict_join;
     config.announce_mdns = settings.announce_mdns;
+    config.forget_workers_after = settings.forget_workers_after;
+    config.sandboxes_in_memory = settings.mode == Mode::Dev;
     config.remove_gone_after = settings.remove_gone_after;
     config.runs_end_with_node = settings.mode == Mode::Dev || container_init::ends_all();
     config
@@ -186,25 +193,30 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
     if let Ok(usual) = places::default_data_dirs() {
         end::warn_of_others(&settings.data_dir, &usual);
     }
+    let is_dev = settings.mode == Mode::Dev;
+    if !is_dev {
+        signals::outlive_hangups();
+    }
     let mut config = node_config(&settings);
     config.token_name = match settings.mode {
-        Mode::Dev => "dev".to_owned(),
-        Mode::Bootstrap => "bootstrap".to_owned(),
+        Mode::Dev => Some("dev"),
+        Mode::Bootstrap => Some("bootstrap"),
         Mode::Join | Mode::Expect => {
             config.join = Some(settings.join.clone());
             config.expect = settings.expect;
-            format!(
-                "server-{}",
-                settings.name.as_ref().map_or("other", |n| n.as_str())
-            )
+            None
         }
         Mode::Worker => return work(config, settings).await,
     };
-    let mut node = prism_node::start(config).await?;
+    let mut node = prism_node::start(config).await.inspect_err(|e| {
+        if let NodeError::TakenOut(_) = e {
+            end::after_removal(&settings.data_dir);
+        }
+    })?;
     // Before anybody is told that it is ready: whoever knows may end it at once, and then it ends in order.
-    let mut end = End::listen();
+    let mut end = End::listen(is_dev);
     let told = tokio::select! {
-        told = announce(&settings, &node) => told,
+        told = announce::server(&settings, &node) => told,
         () = end.asked() => {
             node.stop().await;
             return Ok(());
@@ -212,21 +224,6 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
     };
     let before = match told {
         Ok(before) => before,
-        // Who uses it from elsewhere needs no file here.
-        Err(message) if settings.mode != Mode::Dev => {
-            tracing::warn!("prismctl does not know this server here: {message}");
-            notify::ready();
-            let (api, data, ends) = (
-                reached(&node),
-                settings.data_dir.display(),
-                caveats(&settings, node.lacking()),
-            );
-            let _ = writeln!(
-                std::io::stdout(),
-                "prismd is ready: {api}\n  data     {data}\n  {ends}"
-            );
-            None
-        }
         Err(message) => {
             node.stop().await;
             return Err(Failed {
@@ -246,6 +243,9 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         tracing::warn!(error = %e, "prismctl goes on with the context of this node");
     }
     if let Some(Err(e)) = failed {
+        if let prism_node::ControlError::TakenOut(_) = e {
+            node.stop().await;
+        }
         return Err(leader_stopped(e, settings.etcd.is_some()));
     }
     tracing::info!("stopping");
@@ -278,7 +278,14 @@ fn leader_stopped(e: prism_node::ControlError, on_etcd: bool) -> Failed {
 /// The life of a node that runs work for a server.
 async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
     let node = prism_node::start_worker(config, settings.join.clone()).await?;
-    let mut end = End::listen();
+    let mut end = End::listen(false);
+    // A package starts a server first, and the machine is made a worker later.
+    if let Ok(token) =
+        std::fs::read_to_string(settings.data_dir.with_file_name("server").join("token"))
+        && let Err(why) = prism_cli::context::leave_server(token.trim_end())
+    {
+        tracing::warn!(%why, "prismctl goes on with the server that this machine was");
+    }
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
     // Whoever started it may not listen any more; that is no reason to end.
@@ -292,99 +299,4 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
     tracing::info!("stopping");
     node.stop().await;
     Ok(())
-}
-
-/// The API's address, as those who use it from here write it.
-fn reached(node: &Node) -> String {
-    let (ip, port) = (node.api.ip(), node.api.port());
-    let scheme = if node.tls { "https" } else { "http" };
-    let here = match ip {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    format!("{scheme}://{}", SocketAddr::new(here, port))
-}
-
-/// Tells people and `prismctl` how to reach the node. Answers which context `prismctl` used before, if it is to go on with that when a
-/// throw-away node ends.
-async fn announce(settings: &Settings, node: &Node) -> Result<Option<Name>, String> {
-    node.ready().await;
-    let api = reached(node);
-    let context = prism_cli::context::Context {
-        api: api.clone(),
-        token: Some(node.token.clone()),
-        pin: node
-            .pin
-            .map(|pin| pin.0.iter().map(|b| format!("{b:02x}")).collect()),
-        ..Default::default()
-    };
-    let mut before = None;
-    let saved = match settings.mode {
-        // Whoever tries it out wants to use it at once.
-        Mode::Dev => prism_cli::context::save_dev(context).map(|(path, name, used)| {
-            before = used;
-            (path, name, true)
-        }),
-        Mode::Bootstrap | Mode::Join | Mode::Expect | Mode::Worker => {
-            let name = settings.name.as_ref().map_or("local", Name::as_str);
-            let name = name.parse().map_err(|e| format!("{e}"))?;
-            prism_cli::context::save_started(&name, context)
-        }
-    };
-    let (path, name, is_current) = saved.map_err(|e| e.to_string())?;
-    let used = if is_current {
-        "prismctl uses it from now on".to_owned()
-    } else {
-        format!("use it with: prismctl --context {name}")
-    };
-    notify::ready();
-    let ends = caveats(settings, node.lacking());
-    let (data, saved) = (settings.data_dir.display(), path.display());
-    let members = node.serf.as_ref().map_or_else(String::new, |address| {
-        format!("\n  members  come to {address}; let one join with: prismctl server join-token")
-    });
-    // Whoever started it may not listen any more; that is no reason to end.
-    let _ = writeln!(
-        std::io::stdout(),
-        "prismd is ready: {api}\n  data     {data}\n  context  {name} (in {saved}): {used}{members}\n  \
-         try      prismctl info\n  {ends}"
-    );
-    Ok(before)
-}
-
-/// Signals that ask for the end; what comes from the moment it listens is not lost.
-struct End([Option<Signal>; 3]);
-
-impl End {
-    fn listen() -> Self {
-        let kinds = [
-            SignalKind::interrupt(),
-            SignalKind::terminate(),
-            SignalKind::hangup(),
-        ];
-        Self(kinds.map(|kind| {
-            if kind == SignalKind::hangup() && prism_cli::signals::is_hangup_ignored() {
-                return None;
-            }
-            let listening = signal(kind);
-            let warn = |e: &std::io::Error| {
-                tracing::warn!(error = %e, ?kind, "a signal cannot be waited for: it ends this process at once");
-            };
-            listening.inspect_err(warn).ok()
-        }))
-    }
-
-    async fn asked(&mut self) {
-        let one = async |signal: &mut Option<Signal>| match signal {
-            Some(signal) => drop(signal.recv().await),
-            None => std::future::pending().await,
-        };
-        let [interrupt, terminate, hangup] = &mut self.0;
-        tokio::select! {
-            () = one(interrupt) => {}
-            () = one(terminate) => {}
-            () = one(hangup) => {}
-        }
-    }
 }

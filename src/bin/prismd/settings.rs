@@ -5,159 +5,55 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Parser, Subcommand};
-use prism_node::{EtcdConfig, ExpectConfig, JoinConfig, TlsFiles, VaultConfig};
+use prism_node::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles, VaultConfig};
 use prism_types::{Labels, Name, nearest};
 use serde::Deserialize;
 
-use crate::etcd::{self, StoreArgs, StoreFile};
-use crate::issuer::{self, IssuerArgs, IssuerFile};
+use crate::args::{Args, ServerVerb, Verb};
+use crate::etcd::{self, StoreFile};
+use crate::issuer::{self, IssuerFile};
 use crate::places::{beside, data_dir, default_data_dirs};
 
 /// Where the API listens unless said otherwise.
 const API: &str = "127.0.0.1:8008";
 
-/// The Prism daemon: scheduler, store, worker and API of one machine, in one process.
-#[derive(Debug, Parser)]
-#[command(
-    name = "prismd",
-    version,
-    max_term_width = 100,
-    after_help = "\
-Examples:
-  prismd dev                             a node for trying things; Ctrl-C ends it
-                                         and everything it runs
-  prismd --bootstrap --name=first-node   a server that keeps its state and work
-  prismd --bootstrap --serf=0.0.0.0:4200   one to which other machines may come
-  prismd --bootstrap --api=0.0.0.0:8008    one whose API others use, over TLS
-  prismd --role=worker --join=first-node:4200 --token-file=F
-                                         run work for it; dials out, opens no port;
-                                         F is made by `prismctl server join-token`
-  prismd --bootstrap --store=etcd --etcd-endpoints=http://127.0.0.1:2379
-                                         keep the cluster's state in an etcd that
-                                         is there
-  prismd --bootstrap --serf=0.0.0.0:4200 --issuer=vault \
-    --vault-address=https://vault:8200 --vault-ca=F --vault-token-file=G
-                                         let the PKI mount of a Vault sign for members
-  prismd --bootstrap-expect=3 --join=a:4200,b:4200,c:4200 --token-file=F
-                                         found a cluster with two others; the same F
-                                         on each: `prismctl server bootstrap-token`
-
-Every flag is also in the environment (PRISM_API, PRISM_DATA_DIR, ...) and a key
-of the configuration file (api, data_dir, ...). A flag comes before the
-environment, that before the file."
-)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Option<Verb>,
-    /// Start a cluster of one server that keeps its state
-    #[arg(long, env = "PRISM_BOOTSTRAP")]
-    bootstrap: bool,
-    /// Found a cluster with as many servers as this, once all see each other; --join names them, --token-file has what is common to all
-    #[arg(long, env = "PRISM_BOOTSTRAP_EXPECT", value_name = "N")]
-    bootstrap_expect: Option<u16>,
-    /// Do not start while any server named in --join can't be reached, or is of another cluster
-    #[arg(long, global = true, env = "PRISM_STRICT_JOIN")]
-    strict_join: bool,
-    /// Announce this server on the local network by multicast DNS, in clear text: the cluster's id, its name and its port
-    #[arg(long, global = true, env = "PRISM_ANNOUNCE_MDNS")]
-    announce_mdns: bool,
-    /// Take a server out of the cluster that was not heard of for so long, as long as the rest stays safe; `never`, or a time [default: 24h]
-    #[arg(
-        long,
-        global = true,
-        env = "PRISM_REMOVE_GONE_AFTER",
-        value_name = "TIME"
-    )]
-    remove_gone_after: Option<String>,
-    /// What this node is: `server`, or `worker` for one that runs work for a server and nothing else [default: server]
-    #[arg(long, global = true, env = "PRISM_ROLE")]
-    role: Option<String>,
-    /// Where other machines come to, with mutual TLS, such as 0.0.0.0:4200; nowhere unless given
-    #[arg(long, global = true, env = "PRISM_SERF", value_name = "ADDRESS")]
-    serf: Option<String>,
-    /// Where the others reach that, when it is not what the route says: HOST, ADDRESS or HOST:PORT
-    #[arg(long, global = true, env = "PRISM_ADVERTISE", value_name = "ADDRESS")]
-    advertise: Option<String>,
-    /// Servers of the cluster to join, HOST:PORT,HOST:PORT; the first that answers is taken; `mdns` finds them on the local network
-    #[arg(long, global = true, env = "PRISM_JOIN", value_name = "SERVERS")]
-    join: Option<String>,
-    /// File with the join token; needed until this machine has joined
-    #[arg(long, global = true, env = "PRISM_TOKEN_FILE", value_name = "FILE")]
-    token_file: Option<PathBuf>,
-    /// Name of this node, a-z 0-9 and - [default: the host's name]
-    #[arg(long, global = true, env = "PRISM_NAME")]
-    name: Option<Name>,
-    /// Address of the API, such as 0.0.0.0:8008; off loopback, or with https:// before it, with TLS [default: 127.0.0.1:8008, a free port for `dev` when that is taken]
-    #[arg(long, global = true, env = "PRISM_API")]
-    api: Option<String>,
-    /// Certificate of the API (PEM), with those above it that clients do not know [default: one of the cluster's own authority]
-    #[arg(long, global = true, env = "PRISM_TLS_CERT", value_name = "FILE")]
-    tls_cert: Option<PathBuf>,
-    /// Its key (PEM)
-    #[arg(long, global = true, env = "PRISM_TLS_KEY", value_name = "FILE")]
-    tls_key: Option<PathBuf>,
-    /// Authorities above it (PEM), shown along, so that clients may pin one
-    #[arg(long, global = true, env = "PRISM_TLS_CA", value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
-    /// Directory for everything this node keeps [default: per user, /var/lib/prism for root]
-    #[arg(long, global = true, env = "PRISM_DATA_DIR")]
-    data_dir: Option<PathBuf>,
-    /// Labels of this node, k=v,k=v
-    #[arg(long, global = true, env = "PRISM_LABELS")]
-    labels: Option<String>,
-    /// Run tasks that ask for `isolation: none` as plain processes, and show tasks this machine's folders (`volumes`)
-    #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
-    allow_plain: bool,
-    /// Share of memory in use above which nothing new is started, 0 to 1 [default: 0.8]
-    #[arg(long, global = true, env = "PRISM_PRESSURE_THRESHOLD")]
-    pressure_threshold: Option<f64>,
-    /// error, warn, info, debug or trace [default: info]
-    #[arg(long, global = true, env = "PRISM_LOG_LEVEL")]
-    log_level: Option<String>,
-    /// text or json [default: text]
-    #[arg(long, global = true, env = "PRISM_LOG_FORMAT")]
-    log_format: Option<String>,
-    #[command(flatten)]
-    store: StoreArgs,
-    #[command(flatten)]
-    issuer: IssuerArgs,
-    /// Configuration file (TOML)
-    #[arg(long, global = true, env = "PRISM_CONFIG")]
-    config: Option<PathBuf>,
-}
-
-#[derive(Debug, Subcommand)]
-enum Verb {
-    /// One node on loopback for trying things; writes its credentials into prismctl's context `dev`
-    Dev,
-    /// After most servers were lost: the same as `prismctl server`
-    #[command(subcommand)]
-    Server(ServerVerb),
-    /// End what a server or worker that was stopped has left running on this machine
-    End,
-    /// Write the manual pages of both programs into a directory
-    #[command(hide = true)]
-    Manual {
-        /// The directory, which must be there
-        into: PathBuf,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-enum ServerVerb {
-    /// Make the stopped server of --data-dir the only one of its cluster; without --yes only shows what that means
-    Recover {
-        /// Do it
-        #[arg(long)]
-        yes: bool,
-    },
-}
-
 impl Args {
     /// Whether the command line or the environment says how to begin, which counts above `bootstrap` of the file.
     fn begins(&self) -> bool {
         self.command.is_some() || self.join.is_some() || self.bootstrap_expect.is_some()
+    }
+
+    /// How the node lives, and the servers that it is told of. A data directory that is named goes on as what it was.
+    fn how(&self, file: &File) -> Result<(Mode, Vec<String>), String> {
+        let bootstrap = self.bootstrap || (file.bootstrap == Some(true) && !self.begins());
+        let role = self.role.as_ref().or(file.role.as_ref());
+        let role = role
+            .map(|role| one_of("--role", role, &["server", "worker"]))
+            .transpose()?;
+        let worker = role.as_deref() == Some("worker");
+        let join = self.join.as_deref().or(file.join.as_deref());
+        let named = self.data_dir.clone().or(file.data_dir.clone());
+        let data = (named.is_some() || worker).then(|| data_dir(named, Mode::Worker).ok());
+        let was = data
+            .flatten()
+            .and_then(|data| prism_node::started_as(&data));
+        let begins = self.command.is_some() || bootstrap;
+        let mode = match (self.bootstrap_expect.or(file.bootstrap_expect), was) {
+            (Some(n), _) => expect_mode(n, begins || worker, join.is_some())?,
+            (None, Some(StartedAs::Worker)) if !begins && role.is_none() => Mode::Worker,
+            (None, Some(StartedAs::Server)) if !begins && !worker && join.is_none() => {
+                Mode::Bootstrap
+            }
+            (None, _) => mode(self.command.as_ref(), bootstrap, worker, join.is_some())?,
+        };
+        match (join, was) {
+            (None, Some(StartedAs::Worker)) => Ok((mode, Vec::new())),
+            // The first server is told where the others are now, and its unit file still says how it began.
+            (Some(_), Some(StartedAs::Server)) if mode == Mode::Bootstrap => {
+                Ok((Mode::Join, servers(join, Mode::Join)?))
+            }
+            _ => Ok((mode, servers(join, mode)?)),
+        }
     }
 
     /// The directory and the consent, if a server is to be recovered and none started.
@@ -221,6 +117,7 @@ struct File {
     join: Option<String>,
     strict_join: Option<bool>,
     remove_gone_after: Option<String>,
+    forget_workers_after: Option<String>,
     announce_mdns: Option<bool>,
     bootstrap_expect: Option<u16>,
     token_file: Option<PathBuf>,
@@ -243,7 +140,7 @@ struct File {
     unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 21] = [
+const FILE_KEYS: [&str; 22] = [
     "bootstrap",
     "role",
     "serf",
@@ -251,6 +148,7 @@ const FILE_KEYS: [&str; 21] = [
     "join",
     "strict_join",
     "remove_gone_after",
+    "forget_workers_after",
     "announce_mdns",
     "bootstrap_expect",
     "token_file",
@@ -293,6 +191,7 @@ pub(crate) struct Settings {
     pub(crate) vault: Option<VaultConfig>,
     pub(crate) strict_join: bool,
     pub(crate) remove_gone_after: Option<Duration>,
+    pub(crate) forget_workers_after: Option<Duration>,
     pub(crate) announce_mdns: bool,
     pub(crate) expect: Option<ExpectConfig>,
     pub(crate) name: Option<Name>,
@@ -314,24 +213,13 @@ impl Settings {
             Some(path) => read_file(path)?,
             None => File::default(),
         };
-        let bootstrap = args.bootstrap || (file.bootstrap == Some(true) && !args.begins());
-        let role = args
-            .role
-            .or(file.role)
-            .unwrap_or_else(|| "server".to_owned());
-        let worker = one_of("--role", &role, &["server", "worker"])? == "worker";
-        let servers_given = args.join.or(file.join);
-        let joins = servers_given.is_some();
+        let (mode, servers) = args.how(&file)?;
         let expected = args.bootstrap_expect.or(file.bootstrap_expect);
-        let mode = match expected {
-            None => mode(args.command.as_ref(), bootstrap, worker, joins)?,
-            Some(n) => expect_mode(n, args.command.is_some() || bootstrap || worker, joins)?,
-        };
         let strict_join = args.strict_join || file.strict_join.unwrap_or(false);
         strict(strict_join, mode)?;
         let token_file = args.token_file.or(file.token_file);
         let join = JoinConfig {
-            servers: servers(servers_given.as_deref(), mode)?,
+            servers,
             token: match &token_file {
                 Some(path) if matches!(mode, Mode::Worker | Mode::Join) => token(path)?,
                 _ => None,
@@ -352,6 +240,7 @@ impl Settings {
             None => None,
         };
         let threshold = threshold(args.pressure_threshold.or(file.pressure_threshold))?;
+        let forget = args.forget_workers_after.or(file.forget_workers_after);
         let gone = args.remove_gone_after.or(file.remove_gone_after);
         Ok(Self {
             mode,
@@ -362,7 +251,14 @@ impl Settings {
             vault: issuer::read(args.issuer, file.issuer, mode)?,
             strict_join,
             announce_mdns: args.announce_mdns || file.announce_mdns.unwrap_or(false),
-            remove_gone_after: gone_after(gone.as_deref())?,
+            remove_gone_after: time_or_never(
+                "--remove-gone-after",
+                gone.as_deref().unwrap_or("24h"),
+            )?,
+            forget_workers_after: time_or_never(
+                "--forget-workers-after",
+                forget.as_deref().unwrap_or("180d"),
+            )?,
             expect,
             name: args.name.or(file.name),
             api,
@@ -444,14 +340,13 @@ fn expect_mode(servers: u16, other: bool, joins: bool) -> Result<Mode, String> {
     Ok(Mode::Expect)
 }
 
-/// After how long a server that is gone is taken out.
-fn gone_after(given: Option<&str>) -> Result<Option<Duration>, String> {
-    match given.unwrap_or("24h") {
+fn time_or_never(flag: &str, given: &str) -> Result<Option<Duration>, String> {
+    match given {
         "never" => Ok(None),
         text => match prism_types::parse_duration(text) {
             Ok(time) if time.0 >= 1_000 => Ok(Some(Duration::from_millis(time.0))),
-            Ok(_) => Err("--remove-gone-after: at least 1s, or `never`".to_owned()),
-            Err(why) => Err(format!("--remove-gone-after: {why}, or `never`")),
+            Ok(_) => Err(format!("{flag}: at least 1s, or `never`")),
+            Err(why) => Err(format!("{flag}: {why}, or `never`")),
         },
     }
 }
@@ -621,6 +516,7 @@ fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool), String> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
     use super::*;
+    use clap::Parser;
 
     /// The file that packages install.
     const SHIPPED: &str = include_str!("../../../packaging/prism.toml");

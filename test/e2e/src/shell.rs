@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::Server;
+use crate::{Place, Server};
 
 /// Stops at the first line that fails, and has a few words for what is expected.
 const BEFORE: &str = r#"set -Eeu
@@ -23,7 +23,17 @@ impl Server {
     /// # Panics
     /// When one of them fails.
     pub fn bash(&self, lines: &str) {
-        let prismctl = self.place.command("prismctl");
+        self.place.bash(lines);
+    }
+}
+
+impl Place {
+    /// Runs lines that see only this place.
+    ///
+    /// # Panics
+    /// When one of them fails.
+    pub fn bash(&self, lines: &str) {
+        let prismctl = self.command("prismctl");
         let mut bash = Command::new("bash");
         bash.env_clear()
             .envs(
@@ -31,13 +41,10 @@ impl Server {
                     .get_envs()
                     .filter_map(|(name, value)| Some((name, value?))),
             )
-            .current_dir(self.place.work())
+            .current_dir(self.work())
             .stdin(std::process::Stdio::null())
             .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{BEFORE}{lines}")])
             .arg(prismctl.get_program());
-        self.place
-            .launch(bash)
-            .wait(Duration::from_secs(900))
-            .expect(0);
+        self.launch(bash).wait(Duration::from_secs(900)).expect(0);
     }
 }

@@ -57,7 +57,7 @@ bugs! {
     OfflineKeepsSession = "offline-keeps-session",
     /// The session of a worker that does not keep up ends, and its connection does not.
     FullKeepsConnection = "full-keeps-connection",
-    /// A new leader's clock starts at its wall clock, whatever the state says.
+    /// A new leader whose clock is behind leaves the due times of retries as they are.
     ClockBehind = "clock-behind",
     /// A follower appends without looking at the entry before.
     LogNotMatched = "log-not-matched",

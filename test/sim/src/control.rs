@@ -143,12 +143,15 @@ impl Server {
         if self.control.is_some() {
             self.resign(sim);
         }
-        let floor = match sim.has(Bug::ClockBehind) {
-            true => TimeMs(0),
-            false => state.latest_time(),
-        };
-        let base = self.clock.wall(sim.now).max(floor.0);
-        let held = a_retry_waits_no_longer_than_it_may::holds(&state, TimeMs(base));
+        let base = self.clock.wall(sim.now);
+        // A planted fault: the waits stay as the clock of the leader before has set them.
+        let mut taken = state.clone();
+        if !sim.has(Bug::ClockBehind)
+            && let Ok(decided) = prism_state::decide(&state, &Command::TakeOver, TimeMs(base))
+        {
+            taken.apply(&decided.changes);
+        }
+        let held = a_retry_waits_no_longer_than_it_may::holds(&taken, TimeMs(base));
         sim.check("a_retry_waits_no_longer_than_it_may", held);
         sim.note(
             "control.leads",

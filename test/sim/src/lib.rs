@@ -28,3 +28,4 @@ pub mod trace;
 pub mod work;
 pub mod worker;
 pub mod world;
+pub mod year;

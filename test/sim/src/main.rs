@@ -9,10 +9,12 @@ use anyhow::{Context, Result, bail};
 use prism_sim::bugs::Bug;
 use prism_sim::runner::{self, BUG_SEEDS};
 use prism_sim::world::{STEPS, run};
+use prism_sim::year;
 
 const USAGE: &str = "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts]
        prism-sim --seed S [--bug NAME] [--trace]
-       prism-sim --bugs [--first S]";
+       prism-sim --bugs [--first S]
+       prism-sim --year [--seeds N] [--first S] [--seed S] [--bugs]";
 
 #[derive(Default)]
 struct Wanted {
@@ -23,6 +25,7 @@ struct Wanted {
     seed: Option<u64>,
     trace: bool,
     bugs: bool,
+    year: bool,
     bug: Option<Bug>,
     counts: bool,
 }
@@ -48,6 +51,7 @@ fn wanted() -> Result<Wanted> {
     while let Some(name) = args.next() {
         match name.as_str() {
             "--trace" => wanted.trace = true,
+            "--year" => wanted.year = true,
             "--bugs" => wanted.bugs = true,
             "--counts" => wanted.counts = true,
             "--help" => {
@@ -74,6 +78,15 @@ fn wanted() -> Result<Wanted> {
 }
 
 fn carry_out(wanted: &Wanted) -> Result<()> {
+    if wanted.year {
+        let told = match wanted.seed {
+            _ if wanted.bugs => year::bugs(wanted.first),
+            Some(seed) => year::many(seed, 1),
+            None => year::many(wanted.first, wanted.seeds),
+        };
+        println!("{}", told?);
+        return Ok(());
+    }
     if let Some(seed) = wanted.seed {
         let outcome = run(seed, wanted.bug, wanted.steps, wanted.trace);
         return match runner::failure(seed, wanted.bug, &outcome) {

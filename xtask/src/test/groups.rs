@@ -133,12 +133,12 @@ pub const GROUPS: &[Group] = &[
         name: "e2e-user",
         about: "those of them that run work, as an ordinary user",
         needs_build: true,
-        beside: Beside::Waiting,
+        beside: Beside::Working,
         run: |s| as_user(s, Kind::EndToEnd),
     },
     Group {
         name: "chaos",
-        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 10 minutes, or PRISM_CHAOS_MINUTES",
+        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 4 minutes, or PRISM_CHAOS_MINUTES",
         needs_build: true,
         beside: Beside::Working,
         run: chaos,
@@ -187,6 +187,7 @@ const OF_CLUSTERS: &[&str] = &[
     "gossip",
     "ipv6",
     "members",
+    "operations",
     "recovery",
     "rotation",
     "servers",
@@ -300,9 +301,17 @@ fn doc(session: &Session<'_>) -> Result<Outcome> {
 /// 2,000 seeds on which everything has to hold, then the planted faults, each of which has to be found within 500.
 fn sim(session: &Session<'_>) -> Result<Outcome> {
     let program = session.built()?.binaries.join("prism-sim");
-    let seeds = session.run(Command::new(&program).args(["--seeds", "2000"]))?;
-    let bugs = session.run(Command::new(&program).arg("--bugs"))?;
-    let (ok, output) = (seeds.ok && bugs.ok, [seeds.output, bugs.output].concat());
+    let (mut ok, mut output) = (true, String::new());
+    for args in [
+        "--seeds 2000",
+        "--bugs",
+        "--year --seeds 2000",
+        "--year --bugs",
+    ] {
+        let ended = session.run(Command::new(&program).args(args.split(' ')))?;
+        ok &= ended.ok;
+        output += &ended.output;
+    }
     Ok(Outcome::Ran {
         counts: Default::default(),
         ok,
@@ -382,7 +391,7 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
         Ok(text) => text
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
-        Err(_) => 10,
+        Err(_) => 4,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));

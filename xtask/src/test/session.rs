@@ -184,6 +184,10 @@ impl<'a> Session<'a> {
             .arg("--quiet")
             .env("PRISM_TEST_ROOT_ONLY", "1")
             .env_remove("CARGO");
+        if program.target == "operations" {
+            // They wait for leases and elections nearly all of the time.
+            command.arg("--test-threads=4");
+        }
         at_home(&mut command, &home);
         self.run(&mut command)
     }

@@ -256,6 +256,15 @@ wire! {
         pub sandboxes: u32,
     }
 
+    /// A change of a node's labels.
+    #[request]
+    pub struct LabelsBody {
+        /// Labels that it gets; they count above those that it gives itself.
+        pub set: Option<Labels>,
+        /// Keys of those that it loses.
+        pub remove: Option<Vec<String>>,
+    }
+
     /// How a node is to be emptied.
     #[request]
     pub struct DrainBody {

@@ -280,6 +280,8 @@ ops! {
     NodeHealth,
     /// `POST /nodes/{id}/drain`
     NodeDrain,
+/// `POST /nodes/{id}/labels`
+NodeLabel,
     /// `POST /nodes/{id}/cordon`
     NodeCordon,
     /// `POST /nodes/{id}/uncordon`

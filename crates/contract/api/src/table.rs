@@ -12,8 +12,9 @@ use crate::{
     AuditCheck, CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, ClusterInfo,
     ClusterResources, DrainBody, EventView, ExplainView, GossipKeyInstall, GossipKeysView,
     HealthView, ImageLoad, ImageView, JobView, JoinTokenCreate, JoinTokenCreated, JoinTokenView,
-    MemberView, NamespaceView, NodeHealth, NodeResources, NodeView, Page, PeerView, Quota,
-    RestoreView, Role, SweepSummary, SweepView, TaskView, TokenCreate, TokenCreated, TokenView,
+    LabelsBody, MemberView, NamespaceView, NodeHealth, NodeResources, NodeView, Page, PeerView,
+    Quota, RestoreView, Role, SweepSummary, SweepView, TaskView, TokenCreate, TokenCreated,
+    TokenView,
 };
 
 mod sandboxes;
@@ -187,7 +188,9 @@ const CLUSTER_AND_JOBS: &[Route] = &[
     .role(Role::Operator)
     .takes(json::<DrainBody>())
     .answers(json::<NodeView>()),
-    post(
+    post(Op::NodeLabel, "/api/v1/nodes/{id}/labels", Noun::Nodes, "change the labels of a node that has joined")
+.role(Role::Operator).takes(json::<LabelsBody>()).answers(json::<NodeView>()),
+post(
         Op::NodeCordon,
         "/api/v1/nodes/{id}/cordon",
         Noun::Nodes,

@@ -133,7 +133,7 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict]) -> String {
     let retrying = counts.of(TaskState::Retrying);
     if job.ready_len() == 0 {
         return format!(
-            "no task waits for a place: {} are placed, {retrying} wait to be tried again",
+            "no task is queued: {} on nodes, {retrying} to be tried again",
             counts.placed()
         );
     }

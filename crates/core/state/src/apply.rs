@@ -61,11 +61,7 @@ impl State {
             Change::NamespaceRemoved(name) => {
                 self.namespaces.0.remove(name);
             }
-            Change::JoinToken(record) => {
-                let timer = (record.expires, record.id);
-                self.index.join_token_timer.insert(timer);
-                self.join_tokens.insert(record.id, record.clone());
-            }
+            Change::JoinToken(record) => self.put_join_token(record),
             Change::JoinTokenRemoved(id) => {
                 if let Some(old) = self.join_tokens.remove(id) {
                     self.index.join_token_timer.remove(&(old.expires, *id));
@@ -91,6 +87,15 @@ impl State {
             // Kept in the store only.
             Change::Results { .. } | Change::Event(_) | Change::EventsRemoved(..) => {}
         }
+    }
+
+    fn put_join_token(&mut self, record: &crate::JoinTokenRecord) {
+        if let Some(old) = self.join_tokens.insert(record.id, record.clone()) {
+            self.index.join_token_timer.remove(&(old.expires, old.id));
+        }
+        self.index
+            .join_token_timer
+            .insert((record.expires, record.id));
     }
 
     fn take_member(&mut self, id: NodeId) {

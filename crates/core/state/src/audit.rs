@@ -185,6 +185,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
+        | Command::LabelNode { id, .. }
         | Command::RemoveNode { id }
         | Command::RemoveMember { id } => (Subject::Node(*id), None),
         Command::CreateToken { id, .. }

@@ -74,6 +74,25 @@ pub enum Command {
     /// A leader begins, and knows nothing of the leases that those before it gave: what they gave up without a node's word begins
     /// again when the last of them is over.
     TakeOver,
+    /// The time of day was set, or the machine has slept: what has time left keeps it. Decided at the new time.
+    StepClock {
+        /// Milliseconds forward, or back.
+        by: i64,
+    },
+    /// Changes the labels that a member has from its administrators.
+    LabelNode {
+        /// The node.
+        id: NodeId,
+        /// Labels that it gets.
+        set: Labels,
+        /// Keys of those that it loses.
+        remove: Vec<String>,
+    },
+    /// Forgets what [`crate::State::long_gone`] names.
+    ForgetGone {
+        /// How long a worker may be away; `None`: for ever.
+        after: Option<Millis>,
+    },
     /// Places nothing new on a node, or does so again.
     Cordon {
         /// The node.

@@ -24,6 +24,7 @@ mod member;
 mod namespace;
 mod node;
 mod old;
+pub mod quorum;
 mod ranges;
 mod record;
 mod rotation;

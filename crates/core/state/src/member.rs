@@ -59,7 +59,7 @@ pub struct MemberRecord {
     pub name: Name,
     /// SHA-256 of its public key (`SubjectPublicKeyInfo`, DER).
     pub key: [u8; 32],
-    /// Labels from its token.
+    /// Labels from its token, or from an administrator.
     pub labels: Labels,
     /// The token that it joined with last; `None` for the founder.
     pub token: Option<TokenId>,

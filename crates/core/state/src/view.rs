@@ -349,6 +349,26 @@ impl State {
         moments.max().unwrap_or_default()
     }
 
+    /// The time that new ids are not to be before: their order is that in which things were made, whatever clocks have said.
+    pub fn latest_id_time(&self) -> TimeMs {
+        let job = self.jobs.keys().next_back().map(|id| id.0);
+        let sandbox = self.sandboxes.keys().next_back().map(|id| id.0);
+        let ids = job
+            .into_iter()
+            .chain(sandbox)
+            .map(|id| TimeMs(id.unix_ms()));
+        let spaces = self.namespaces.0.values().map(|space| space.created);
+        let reopened = self
+            .jobs
+            .values()
+            .filter_map(|job| Some(job.sweep()?.record.reopened));
+        ids.chain(spaces)
+            .chain(reopened)
+            .max()
+            .unwrap_or_default()
+            .after(Millis(1))
+    }
+
     /// When [`crate::Command::Tick`] has something to do, if ever: the earliest timer.
     pub fn next_timer(&self) -> Option<TimeMs> {
         let i = &self.index;

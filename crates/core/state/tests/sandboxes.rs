@@ -206,3 +206,41 @@ fn a_damaged_store_is_refused_with_its_key() {
     store.insert(b"nonsense/1".to_vec(), vec![1]);
     assert_eq!(State::load(store.iter()).unwrap_err().key, "nonsense/1");
 }
+
+#[test]
+fn a_step_of_the_clock_leaves_every_limit_the_time_that_it_had() {
+    for by in [86_400_000, -900_000] {
+        let mut w = World::new(1, 4);
+        w.ok(create(1, None));
+        place(&mut w, 1);
+        w.ok(Command::SetSandboxTimeout {
+            id: sandbox_id(1),
+            until: Some(w.now.after(Millis(5_000))),
+        });
+        let job = w.submit(1, array(1));
+        w.place(job, 0, [0]);
+        w.finish(
+            job,
+            0,
+            0,
+            RunReport {
+                exit: ExitStatus::Code(1),
+                ..success()
+            },
+        );
+        w.ok(Command::Drain {
+            id: node_id(0),
+            limit: Some(Millis(9_000)),
+        });
+        let left = |w: &World| {
+            let drain = w.state.node(node_id(0)).unwrap().record().drain.unwrap();
+            let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
+            [sandbox.expires, w.task(job, 0).due, drain.deadline].map(|at| at.unwrap().since(w.now))
+        };
+        let before = left(&w);
+        w.now = w.now.stepped(by);
+        w.ok(Command::StepClock { by });
+        assert_eq!(left(&w), before);
+        w.check();
+    }
+}

@@ -19,6 +19,12 @@ pub struct TimeMs(pub u64);
 pub struct Millis(pub u64);
 
 impl TimeMs {
+    /// What this moment is called once the clock was set forward by so many milliseconds, or back.
+    #[must_use]
+    pub const fn stepped(self, by: i64) -> Self {
+        Self(self.0.saturating_add_signed(by))
+    }
+
     /// The moment `d` later.
     #[must_use]
     pub fn after(self, d: Millis) -> Self {

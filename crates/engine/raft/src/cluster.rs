@@ -57,12 +57,20 @@ fn standing(metrics: &RaftServerMetrics<Types>) -> Standing {
         address: node.addr.clone(),
         voter: configurations.iter().all(|c| c.contains(number)),
     });
+    let before = metrics.committed_membership_config.membership().nodes();
+    let leaving = before.filter(|(number, _)| membership.get_node(number).is_none());
+    let leaving = leaving.map(|(number, node)| Server {
+        number: *number,
+        address: node.addr.clone(),
+        voter: false,
+    });
     let committed = metrics.committed_membership_config == metrics.membership_config;
     Standing {
         term: metrics.vote.leader_id.term,
         leader: metrics.current_leader,
         leading: metrics.state == ServerState::Leader,
         servers: servers.collect(),
+        leaving: leaving.collect(),
         settled: committed && configurations.len() == 1,
     }
 }
@@ -91,7 +99,8 @@ pub(crate) fn keep_time(
             if !now.leading && heard.is_silent() {
                 now.leader = None;
             }
-            let several = now.servers.len() > 1;
+            // The last one that is left of several has to elect itself.
+            let several = now.with_leaving().count() > 1 || !now.leading;
             raft.runtime_config().tick(several);
             sender.send_if_modified(|was| {
                 let new = *was != now;
@@ -268,9 +277,17 @@ impl RaftStore {
                 .progress()
                 .into_iter()
                 .filter(|p| votes(p.number) && p.behind.is_some())
-                .min_by_key(|p| p.behind);
-            let Some(best) = best else { return };
-            if let Err(why) = self.raft.trigger().transfer_leader(best.number).await {
+                .min_by_key(|p| (p.heard.is_none_or(|ago| ago > SILENT / 4), p.behind));
+            if let Some(best) = best {
+                self.hand_over_to(best.number).await;
+            }
+        })
+    }
+
+    /// Hands the leadership to this voter; waits a moment for it.
+    pub fn hand_over_to(&self, number: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Err(why) = self.raft.trigger().transfer_leader(number).await {
                 tracing::warn!(%why, "the leadership could not be handed over");
                 return;
             }

@@ -44,11 +44,18 @@ pub struct Standing {
     pub leading: bool,
     /// All servers.
     pub servers: Vec<Server>,
+    /// Those whose removal is not committed yet.
+    pub leaving: Vec<Server>,
     /// Whether the configuration is one, and committed: no change of it is under way.
     pub settled: bool,
 }
 
 impl Standing {
+    /// All servers that may still be needed.
+    pub fn with_leaving(&self) -> impl Iterator<Item = &Server> {
+        self.servers.iter().chain(&self.leaving)
+    }
+
     /// Where the leader is.
     pub fn leader_address(&self) -> Option<&str> {
         let leader = self.leader?;

@@ -241,12 +241,24 @@ impl Control {
     pub fn readings(&self, id: NodeId) -> Option<LiveNode> {
         self.sessions().get(&id).map(|s| LiveNode {
             round_trip: s.service.round_trip(),
+            since: self.shared.clock.shown(s.live.since),
+            last_heartbeat: self.shared.clock.shown(s.live.last_heartbeat),
             ..s.live.clone()
         })
     }
 
     /// When a node was last heard of; `None` if not since this server leads.
     pub fn last_heard(&self, id: NodeId) -> Option<TimeMs> {
+        self.heard(id).map(|at| self.shared.clock.shown(at))
+    }
+
+    /// The time that leases go by, and that sessions keep.
+    pub(crate) fn steady(&self) -> TimeMs {
+        self.shared.clock.steady()
+    }
+
+    /// As [`Control::last_heard`], by the steady time.
+    pub(crate) fn heard(&self, id: NodeId) -> Option<TimeMs> {
         let live = self.sessions().get(&id).map(|s| s.live.last_heartbeat);
         let past = self.past(id).heard;
         live.max((past > TimeMs(0)).then_some(past))
@@ -273,7 +285,7 @@ impl Control {
 
     /// A node is there, although it has no session yet.
     pub fn note_there(&self, node: NodeId) {
-        let now = self.now();
+        let now = self.steady();
         let mut all = self.all_past();
         let past = all.entry(node).or_default();
         past.heard = past.heard.max(now);
@@ -345,7 +357,7 @@ impl Control {
         let mut entropy = [0u8; 16];
         let n = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
         assert_eq!(n, Ok(entropy.len()), "the kernel gives random bytes");
-        (self.now().0, u128::from_le_bytes(entropy))
+        (self.shared.clock.for_ids().0, u128::from_le_bytes(entropy))
     }
 
     /// What the loop has done since it started.

@@ -80,7 +80,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
         let (control, requests, restores) = handle(store, state, leadership.fence);
         let leader = Leader {
             restores,
-            started: control.now(),
+            started: control.steady(),
             control: control.clone(),
             leadership,
             requests,
@@ -101,7 +101,7 @@ type Handle = (
 );
 
 fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
-    let clock = Clock::start(state.latest_time());
+    let clock = Clock::start(&state);
     let (sender, requests) = mpsc::channel(QUEUE);
     let (restores, inbox) = mpsc::channel(1);
     let shared = Shared {
@@ -265,7 +265,7 @@ impl Leader {
         let control = self.control.clone();
         let started = self.started;
         tokio::spawn(async move {
-            let now = control.now();
+            let now = control.steady();
             let late = control
                 .read(|s| late_nodes(s, &control, started, now))
                 .await;
@@ -297,16 +297,25 @@ impl Leader {
                 break;
             }
             taken += 1;
-            if let Some(why) = self.not_given_up(&request.proposal.command, now) {
+            if let Some(why) = self.not_given_up(&request.proposal.command) {
                 round.answers.push(Err(why));
                 continue;
             }
-            round.propose(&mut state, request, now);
+            let at = match request.proposal.command {
+                // What a namespace owns is told from what an earlier one of its name did by the time in ids.
+                Command::PutNamespace { .. } => shared.clock.for_ids(),
+                _ => now,
+            };
+            round.propose(&mut state, request, at);
         }
         if state.next_timer().is_some_and(|t| t <= now) {
             round.command(&mut state, &Command::Tick, now);
         }
         self.plan(&mut state, &mut round, now);
+        // Last, for the deadlines in these requests were reckoned from the time before.
+        if let Some(by) = shared.clock.follow() {
+            round.command(&mut state, &Command::StepClock { by }, now.stepped(by));
+        }
         if !round.changes.is_empty() {
             let committed = self.commit(&round.changes).await;
             if let Err(why) = &committed {
@@ -345,7 +354,7 @@ impl Leader {
     }
 
     /// Why a node that is to be given up is not: it was heard of after all since that was asked for, and its lease may have been renewed.
-    fn not_given_up(&self, command: &Command, now: TimeMs) -> Option<Rejection> {
+    fn not_given_up(&self, command: &Command) -> Option<Rejection> {
         let Command::SetNodeState {
             id,
             state: NodeState::Offline,
@@ -353,8 +362,8 @@ impl Leader {
         else {
             return None;
         };
-        let heard = self.control.last_heard(*id).unwrap_or_default();
-        let silent = now.since(heard.max(self.started)).0;
+        let heard = self.control.heard(*id).unwrap_or_default();
+        let silent = self.control.steady().since(heard.max(self.started)).0;
         let why = format!("node {id} was heard of {silent} ms ago, and is not given up");
         (silent < OFFLINE_AFTER_MS).then(|| Rejection::new(Reason::WrongState, why))
     }

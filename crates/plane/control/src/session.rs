@@ -110,7 +110,7 @@ impl Control {
     }
 
     /// Serves a worker whose connection proves that it is this member. It speaks for nobody else: its name is the one that it
-    /// joined with, and the labels from its token count above its own.
+    /// joined with.
     ///
     /// # Errors
     /// As of [`Control::serve_worker`]; and `forbidden` when it says that it is somebody else.
@@ -147,7 +147,7 @@ impl Control {
                 record.role, record.name, hello.name
             ));
         }
-        hello.labels.extend(record.labels);
+
         Ok(())
     }
 
@@ -171,7 +171,7 @@ impl Control {
             Some(summary) => self.compared(node, summary, &mut end).await?,
         };
         self.reconcile(node, &held).await?;
-        let now = self.now();
+        let now = self.steady();
         let live = LiveNode {
             readings: Default::default(),
             facts: hello.facts.clone(),
@@ -328,7 +328,7 @@ impl Control {
     }
 
     async fn heartbeat(&self, node: NodeId, readings: prism_link::Readings, credits: u32) {
-        let now = self.now();
+        let now = self.steady();
         let wake = {
             let mut sessions = self.sessions();
             let Some(session) = sessions.get_mut(&node) else {
@@ -366,7 +366,7 @@ impl Control {
     /// work was not given up before; then that this leader still led after it was asked.
     async fn renew(&self, node: NodeId, sent: u64) {
         match self.sessions().get_mut(&node) {
-            Some(session) => session.live.last_heartbeat = self.now(),
+            Some(session) => session.live.last_heartbeat = self.steady(),
             None => return,
         }
         let state = self.read(|s| s.node(node).map(|n| n.record().state)).await;

@@ -43,6 +43,8 @@ pub(crate) struct Common {
     pub(crate) answers: Room,
     /// Answers that are written while they are sent.
     pub(crate) streams: Streams,
+    /// Places for those who follow: fewer than connections, so that others are still answered.
+    pub(crate) followers: Arc<tokio::sync::Semaphore>,
     /// The backup that comes in.
     pub(crate) incoming: backups::Incoming,
     pub(crate) address: String,
@@ -89,6 +91,9 @@ impl Common {
             reader: tokio::sync::Mutex::default(),
             answers: Room::new("answers", config.answers_max, config.room_wait),
             streams: Streams::default(),
+            followers: Arc::new(tokio::sync::Semaphore::new(
+                config.connections_max - config.connections_max / 8,
+            )),
             incoming: backups::Incoming::default(),
             metrics: Metrics::default(),
             replays: Replays::default(),
@@ -205,6 +210,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::NodeGet => nodes::get(app, &ask).await,
         Op::NodeResources => nodes::resources(app, &ask).await,
         Op::NodeHealth => nodes::health(app, &ask).await,
+        Op::NodeLabel => nodes::label(app, ask).await,
         Op::NodeDrain => nodes::drain(app, ask).await,
         Op::NodeCordon | Op::NodeUncordon => nodes::cordon(app, route.op, ask).await,
         Op::NodeRemove => nodes::remove(app, ask).await,

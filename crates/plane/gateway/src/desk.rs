@@ -198,7 +198,7 @@ fn nobody() -> Refusal {
     Refusal::new(
         Reason::NotLeader,
         "no server leads the cluster now: too few of the servers can reach each other; nothing was changed, what runs goes on. \
-         Start the servers that are down; to read what this one knows, add ?stale=true",
+         Start the servers that are down, with --join if others have moved; if most are lost for good: prismctl server recover; to read what this one knows, add ?stale=true",
     )
     .retryable()
 }

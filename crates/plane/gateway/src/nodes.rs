@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{
-    DrainBody, DrainView, NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView, Op,
+    DrainBody, DrainView, LabelsBody, NodeFactsView, NodeHealth, NodeReadings, NodeResources,
+    NodeView, Op,
 };
 use prism_control::Control;
 use prism_link::{NodeFacts, Readings};
@@ -200,6 +201,22 @@ pub(crate) async fn cordon(app: &Arc<App>, op: Op, ask: Ask) -> Answered<Respons
     get(app, &ask).await
 }
 
+pub(crate) async fn label(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+    let body: LabelsBody = ask.json()?;
+    let text = ask.param("id")?;
+    let id = app
+        .control
+        .read(|s| s.find_node(text).map(|n| n.record().id))
+        .await?;
+    let (set, remove) = (
+        body.set.unwrap_or_default(),
+        body.remove.unwrap_or_default(),
+    );
+    app.propose(&ask, Command::LabelNode { id, set, remove })
+        .await?;
+    get(app, &ask).await
+}
+
 /// How long what runs on a node that is emptied may go on, unless it is said: as long as with Nomad.
 const DRAIN_LIMIT: Millis = Millis(3_600_000);
 
@@ -284,7 +301,7 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
 }
 
 /// Whether a request with this key was carried out before.
-async fn was_done(app: &App, key: Option<&IdempotencyKey>) -> Answered<bool> {
+pub(crate) async fn was_done(app: &App, key: Option<&IdempotencyKey>) -> Answered<bool> {
     let Some(key) = key else { return Ok(false) };
     let now = app.control.now();
     let reply = app.control.read(|s| answered(s, key, now)).await?;

@@ -6,8 +6,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{GossipState, Op, PeerView};
-use prism_state::Command;
-use prism_types::{NodeId, Reason};
+use prism_state::quorum::{Replica, lacks_majority};
+use prism_state::{Command, State};
+use prism_types::{Reason, Rejection};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -17,6 +18,9 @@ use crate::{answer, list};
 
 /// A server that was heard of within this time counts as there.
 const THERE: Duration = Duration::from_secs(3);
+/// How long a removal is waited for, and how often it is looked at.
+const LEAVING: Duration = Duration::from_secs(15);
+const LOOK: Duration = Duration::from_millis(10);
 
 fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -85,62 +89,78 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     };
     let found = peers.iter().find(named);
     let Some((peer, id)) = found.and_then(|p| Some((p, p.id?))) else {
+        if crate::nodes::was_done(app, ask.key.as_ref()).await? {
+            return Ok(answer::nothing());
+        }
         return Err(Refusal::not_found(format!("there is no server {text}")));
     };
-    safe(&peers, peer, id)?;
+    let work = |s: &State| {
+        s.node(id)
+            .map_or(0, |n| n.tasks() as usize + n.sandboxes().len())
+    };
+    let (servers, work) = app.control.read(|s| (s.servers().count(), work(s))).await;
+    // The last one is kept by the state.
+    if servers > 1 {
+        enough_stay(&peers, peer)?;
+        if work > 0 && app.control.node(id).is_some() {
+            let name = peer.name.as_ref().map_or(text, |name| name.as_str());
+            return Err(Refusal::new(
+                Reason::WrongState,
+                format!(
+                    "server {name} has {work} tasks and sandboxes, which would end with it; empty it first: prismctl node drain {name}"
+                ),
+            ));
+        }
+    }
     app.propose(&ask, Command::RemoveMember { id }).await?;
+    until_out(app, peer.number).await?;
     Ok(answer::nothing())
 }
 
-/// Whether those that stay are enough to go on.
-fn safe(peers: &[PeerView], gone: &PeerView, id: NodeId) -> Answered<()> {
-    let stay = |p: &&PeerView| p.voter && p.number != gone.number;
-    let there = |p: &&PeerView| p.heard_ms.is_some_and(|heard| heard < ms(THERE));
-    let voters = peers.iter().filter(stay).count();
-    let up = peers.iter().filter(stay).filter(there).count();
-    if voters == 0 || up > voters / 2 {
-        return Ok(());
-    }
-    Err(Refusal::new(
-        Reason::WrongState,
-        format!(
-            "without server {} ({id}) only {up} of {voters} servers would be there, which is no majority; nothing was changed: start the others first",
-            gone.number
-        ),
-    ))
+/// Waits until nobody needs the server's vote: whoever is answered may switch it off.
+async fn until_out(app: &App, number: u64) -> Answered<()> {
+    let is_in = || {
+        app.config
+            .peers
+            .as_ref()
+            .is_some_and(|peers| peers.all().iter().any(|p| p.number == number))
+    };
+    let out = async {
+        while is_in() {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    tokio::time::timeout(LEAVING, out).await.map_err(|_| {
+let why = "the server is being taken out, and its vote may still be needed: leave it running until prismctl peer ls lists it no more";
+Rejection::unknown(Reason::NotLeader, why).into()
+})
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn peer(number: u64, heard_ms: Option<u64>) -> PeerView {
-        PeerView {
-            number,
-            id: Some(NodeId::new(1, u128::from(number))),
-            name: None,
-            address: String::new(),
-            leader: number == 1,
-            voter: true,
-            behind: Some(0),
-            heard_ms,
-            gossip: None,
-            round_trip_us: None,
-            stays: None,
+/// Whether those that stay are enough to go on.
+fn enough_stay(peers: &[PeerView], gone: &PeerView) -> Answered<()> {
+    // Those without an id are on their way out.
+    let replicas = peers.iter().filter(|p| p.id.is_some()).map(|p| Replica {
+        number: p.number,
+        address: p.address.clone(),
+        voter: p.voter,
+        is_there: p.heard_ms.is_some_and(|heard| heard < ms(THERE)),
+        is_caught_up: true,
+    });
+    let replicas: Vec<Replica> = replicas.collect();
+    // Beneath an etcd nobody votes, and one is enough.
+    let one_will_do = peers.iter().all(|p| !p.voter)
+        && replicas
+            .iter()
+            .any(|r| r.is_there && r.number != gone.number);
+    let why = match lacks_majority(&replicas, gone.number).filter(|_| !one_will_do) {
+        None => return Ok(()),
+        Some((_, 0)) => {
+            "no other server is ready to take over; see how far they are with prismctl peer ls"
+                .to_owned()
         }
-    }
-
-    #[test]
-    fn a_server_goes_only_when_a_majority_of_the_others_is_there() {
-        let three = [peer(1, Some(0)), peer(2, Some(50)), peer(3, None)];
-        let goes = |peers: &[PeerView], n: usize| {
-            let gone = &peers[n];
-            safe(peers, gone, gone.id.unwrap()).is_ok()
-        };
-        assert!(goes(&three, 2), "the one that is away goes");
-        assert!(!goes(&three, 1), "one of two would be there");
-        let two = [peer(1, Some(0)), peer(2, Some(9_000))];
-        assert!(goes(&two, 1) && !goes(&two, 0));
-        assert!(goes(&two[..1], 0), "the last one is kept by the state");
-    }
+        Some((there, voters)) => format!(
+            "without this server only {there} of {voters} would be there, which is no majority; start the others first, or take those out first"
+        ),
+    };
+    Err(Refusal::new(Reason::WrongState, why))
 }

@@ -283,7 +283,9 @@ async fn serve(
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         ask.no_body()?;
     }
+    let place = watch::place(app, &ask)?;
     let answer = dispatch(app, route, ask).await?;
+    let answer = answer.map(|body| connections::holding(body, place));
     let answer = match &caller {
         Some(caller) => watch::while_good(app, caller, answer),
         None => answer,

@@ -9,9 +9,13 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use prism_types::Reason;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::app::App;
+use crate::ask::Ask;
 use crate::auth::{self, Caller};
+use crate::refuse::{Answered, Refusal};
 
 /// A body that breaks off when something is over.
 struct Watched {
@@ -30,6 +34,17 @@ pub(crate) fn while_good(
     }
     let over = Box::pin(over(app.clone(), caller.clone()));
     answer.map(|body| Body::new(Watched { body, over }))
+}
+
+/// A place for a request that follows something, to be held as long as its answer.
+pub(crate) fn place(app: &App, ask: &Ask) -> Answered<Option<OwnedSemaphorePermit>> {
+    if ask.query.text("follow").is_none_or(|text| text == "false") {
+        return Ok(None);
+    }
+    app.followers.clone().try_acquire_owned().map(Some).map_err(|_| {
+let why = "as many follow events and output as this server has connections for; end some, or raise its limit of open files";
+Refusal::new(Reason::Overloaded, why).retryable()
+})
 }
 
 /// Waits until the token is revoked or has expired.

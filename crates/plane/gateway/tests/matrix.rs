@@ -118,6 +118,7 @@ fn request(route: &Route, subject: &str) -> Request {
     }
     let mut request = Request::new(route.method.as_str(), &path);
     let body = match route.op {
+        Op::NodeLabel => json!({}),
         Op::NodeDrain => json!({"deadline": "none"}),
         Op::SandboxTimeout => json!({"timeout": "1h"}),
         Op::ChannelOpen => json!({"connect": 80}),

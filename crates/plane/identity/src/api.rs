@@ -163,6 +163,7 @@ fn accept_as(
             roles: &[Role::Client],
             refused,
             mandatory: false,
+            at_any_time: false,
         })),
         None => builder.with_no_client_auth(),
     };

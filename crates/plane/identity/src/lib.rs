@@ -35,6 +35,6 @@ pub use join::{JoinSecret, JoinToken, Pin};
 pub use key::Key;
 pub use lifetime::{Lifetime, again_in, renew_at};
 pub use peek::connect_unjudged;
-pub use peers::{Peer, Refused, accept, connect};
+pub use peers::{Peer, Refused, accept, accept_returning, connect};
 pub use pinned::{accept_strangers, connect_pinned};
 pub use trust::{Denied, Fingerprint, NotTrusted, Trust};

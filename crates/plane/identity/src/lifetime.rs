@@ -12,6 +12,9 @@ pub struct Lifetime {
 /// A clock that is this much behind the issuer's (seconds) still takes a certificate that was just made.
 pub(crate) const SLACK: i64 = 5 * 60;
 
+/// 2026-01-01, before which no cluster was founded.
+const FIRST_YEAR: i64 = 1_767_225_600;
+
 impl Lifetime {
     /// One of `seconds` that begins now, and a little earlier for clocks that are behind.
     pub fn of(now: i64, seconds: i64) -> Self {
@@ -31,9 +34,22 @@ impl Lifetime {
         Self::of(now, 365 * 24 * 3600)
     }
 
-    /// A root's: ten years.
+    /// A root's: ten years. It is never renewed, so it is good also when the clock that made it was wrong.
     pub fn decade(now: i64) -> Self {
-        Self::of(now, 3653 * 24 * 3600)
+        Self {
+            from: Self::of(now.min(FIRST_YEAR), 0).from,
+            until: now.max(FIRST_YEAR).saturating_add(3653 * 24 * 3600),
+        }
+    }
+
+    /// Whether it is good at this time.
+    pub fn covers(self, now: i64) -> bool {
+        (self.from..=self.until).contains(&now)
+    }
+
+    /// Whether it is to be renewed: by [`renew_at`], or because the clock was ahead when it was made.
+    pub fn is_due(self, jitter: u32, now: i64) -> bool {
+        now >= renew_at(self, jitter) || now < self.from
     }
 }
 

@@ -59,6 +59,8 @@ pub(crate) struct Gate {
     pub(crate) refused: Refused,
     /// Whether nobody without a certificate is let in.
     pub(crate) mandatory: bool,
+    /// Whether a certificate counts that is good at any time, and not only now.
+    pub(crate) at_any_time: bool,
 }
 
 impl fmt::Debug for Gate {
@@ -76,6 +78,11 @@ impl Gate {
         chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
+        let at = self
+            .at_any_time
+            .then(|| last_moment(chain.0))
+            .flatten()
+            .unwrap_or(at);
         let judged = self.trust.judge(end, chain, self.roles, at);
         judged.map(drop).map_err(|why| {
             (self.refused)(&why);
@@ -104,6 +111,15 @@ impl Gate {
             .signature_verification_algorithms
             .supported_schemes()
     }
+}
+
+/// When a certificate ends; those above it are still good then.
+fn last_moment(certificate: &[u8]) -> Option<UnixTime> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let end = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
+    Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(
+        end,
+    )))
 }
 
 pub(crate) fn too_old() -> rustls::Error {
@@ -191,14 +207,43 @@ pub fn accept(
     (key, chain): (&Key, &[Vec<u8>]),
     refused: Refused,
 ) -> Result<ServerConfig, IdentityError> {
+    accept_by(
+        Gate {
+            trust,
+            roles,
+            refused,
+            mandatory: true,
+            at_any_time: false,
+        },
+        (key, chain),
+    )
+}
+
+/// The same for workers that were away: all is judged but the time of their certificates. Only for giving them new ones.
+///
+/// # Errors
+/// As of [`accept`].
+pub fn accept_returning(
+    trust: Arc<Trust>,
+    shown: (&Key, &[Vec<u8>]),
+    refused: Refused,
+) -> Result<ServerConfig, IdentityError> {
+    accept_by(
+        Gate {
+            trust,
+            roles: &[Role::Worker],
+            refused,
+            mandatory: true,
+            at_any_time: true,
+        },
+        shown,
+    )
+}
+
+fn accept_by(gate: Gate, (key, chain): (&Key, &[Vec<u8>])) -> Result<ServerConfig, IdentityError> {
     let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
-    let provider = trust.provider().clone();
-    let gate = Arc::new(Gate {
-        trust,
-        roles,
-        refused,
-        mandatory: true,
-    });
+    let provider = gate.trust.provider().clone();
+    let gate = Arc::new(gate);
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(wrong)?
@@ -227,6 +272,7 @@ pub fn connect(
         roles,
         refused,
         mandatory: true,
+        at_any_time: false,
     });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -58,9 +58,7 @@ pub struct Denied {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotTrusted {
     /// Its certificate is over.
-    #[error(
-        "its certificate has expired; it is to join again, and its clock and ours are to be right"
-    )]
+    #[error("its certificate has expired; its clock and ours are to be right")]
     Expired,
     /// Its certificate begins later.
     #[error("its certificate is not good yet; its clock and ours are to be right")]

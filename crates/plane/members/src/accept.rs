@@ -173,7 +173,7 @@ async fn welcome(
             done = Box::pin(join(&mut stream, from.ip(), &listener, purpose)) => done,
             () = leave.cancelled() => return,
         },
-        Purpose::Renew => Box::pin(renew(&mut stream, &listener)).await,
+        Purpose::Renew | Purpose::Return => Box::pin(renew(&mut stream, &listener)).await,
         Purpose::Where => Box::pin(directions(&mut stream, &listener)).await,
         Purpose::Root => Box::pin(root(&mut stream, &listener)).await,
         Purpose::Cohort => Box::pin(cohort(&mut stream, &listener)).await,

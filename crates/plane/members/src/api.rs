@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use prism_identity::{IdentityError, Key, Lifetime, NotTrusted, Pin, accept_api, renew_at};
+use prism_identity::{IdentityError, Key, Lifetime, NotTrusted, Pin, accept_api};
 use prism_types::{NodeId, Reason, Rejection, TokenId};
 use rustls::ServerConfig;
 
@@ -79,10 +79,10 @@ impl ClusterListener {
         Ok(())
     }
 
-    /// When that is to be, in Unix seconds.
-    pub(crate) fn api_renewal(&self, jitter: u32) -> Option<i64> {
+    /// The life of that certificate.
+    pub(crate) fn api_life(&self) -> Option<Lifetime> {
         let api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
-        api.as_ref().map(|face| renew_at(face.life, jitter))
+        api.as_ref().map(|face| face.life)
     }
 
     /// How it shows itself to those who use its API, if it does.

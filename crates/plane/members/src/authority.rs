@@ -1,8 +1,6 @@
 //! What a server signs with.
 
-use prism_identity::{
-    ClusterId, IdentityError, Issued, Issuer, Key, Lifetime, Role, Root, renew_at,
-};
+use prism_identity::{ClusterId, IdentityError, Issued, Issuer, Key, Lifetime, Role, Root};
 use prism_types::NodeId;
 
 /// The authority of a server: its own issuer, and the certificate of the root above it. The server that founded the cluster has the
@@ -102,7 +100,7 @@ impl Authority {
         let Some(root) = self.root_key.as_ref().filter(|_| self.also.is_none()) else {
             return Ok(false);
         };
-        if now < renew_at(self.issuer.life(), u32::MAX / 2) {
+        if !self.issuer.life().is_due(u32::MAX / 2, now) {
             return Ok(false);
         }
         let key = Key::generate()?;

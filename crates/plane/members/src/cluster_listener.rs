@@ -68,6 +68,8 @@ pub struct ClusterListener {
     me: Mutex<Membership>,
     pub(crate) faces: Mutex<Arc<Faces>>,
     pub(crate) whereabouts: Whereabouts,
+    /// Whether the store's configuration has the server of a number.
+    pub(crate) configured: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
     /// For those who have the common token, if this server was started with it.
     pub(crate) cohort: Mutex<Option<Arc<ServerConfig>>>,
 }
@@ -105,6 +107,7 @@ impl ClusterListener {
             api: Mutex::default(),
             rotation: Mutex::default(),
             vault: OnceLock::new(),
+            configured: OnceLock::new(),
             trust,
             connections,
             cluster: me.cluster,

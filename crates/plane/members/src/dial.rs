@@ -370,7 +370,8 @@ pub(crate) async fn ask_directions(
     ask(dialled.address, &mut dialled.stream, &question).await
 }
 
-/// Gets a new certificate for the key that this member has, and the roots that it is to trust from now on. To be kept at once.
+/// Gets a new certificate for the key that this member has, and the roots that it is to trust from now on; a worker also when its own is
+/// out of date. To be kept at once.
 ///
 /// # Errors
 /// As of [`join`]; nothing changes then.
@@ -382,7 +383,12 @@ pub fn renew(
     Box::pin(async move {
         let mut address = address;
         for _ in 0..HOPS {
-            let mut stream = reach(address, mutual(me, trust.clone())?, alpn::RENEW).await?;
+            let protocol = if me.life.covers(crate::unix_now()) {
+                alpn::RENEW
+            } else {
+                alpn::RETURN
+            };
+            let mut stream = reach(address, mutual(me, trust.clone())?, protocol).await?;
             match ask(address, &mut stream, &me.key.request()?).await? {
                 Answer::Given(given) => {
                     let issued = issued(address, &me.key, &given)?;

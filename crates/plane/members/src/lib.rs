@@ -7,6 +7,7 @@
 //! | `prism/join-etcd/1` | a new server, with a join token | the same, where an etcd keeps the state |
 //! | `prism/join-vault/1` | a new server, with a join token | the same, where Vault signs |
 //! | `prism/renew/1` | members | a new certificate for the key they have |
+//! | `prism/return/1` | workers whose certificate is out of date | the same |
 //! | `prism/session/1` | workers and servers | the session of what runs work there ([`prism_wire`]) |
 //! | `prism/where/1` | members | to learn who leads; a server says where it is |
 //! | `prism/raft/1` | servers | to replicate the store |
@@ -55,6 +56,7 @@ pub(crate) mod alpn {
     pub(crate) const JOIN_ETCD: &[u8] = b"prism/join-etcd/1";
     pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
+    pub(crate) const RETURN: &[u8] = b"prism/return/1";
     pub(crate) const SESSION: &[u8] = b"prism/session/1";
     pub(crate) const WHERE: &[u8] = b"prism/where/1";
     pub(crate) const RAFT: &[u8] = b"prism/raft/1";

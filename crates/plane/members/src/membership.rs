@@ -153,7 +153,7 @@ impl Membership {
     ///
     /// # Errors
     /// When a key cannot be read, which it can.
-    pub(crate) fn copy(&self) -> Result<Self, MemberError> {
+    pub fn copy(&self) -> Result<Self, MemberError> {
         Ok(Self {
             cluster: self.cluster,
             node: self.node,

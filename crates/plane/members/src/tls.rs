@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, PoisonError};
 
-use prism_identity::{IdentityError, NotTrusted, Role, Trust, accept, accept_strangers};
+use prism_identity::{
+    IdentityError, NotTrusted, Role, Trust, accept, accept_returning, accept_strangers,
+};
 use rustls::ServerConfig;
 
 use crate::connections::Connections;
@@ -15,6 +17,7 @@ pub(crate) enum Purpose {
     JoinEtcd,
     JoinVault,
     Renew,
+    Return,
     Session,
     Where,
     Raft,
@@ -24,7 +27,8 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    const ALL: [(Self, &[u8]); 10] = [
+    const ALL: [(Self, &[u8]); 11] = [
+        (Self::Return, alpn::RETURN),
         (Self::Where, alpn::WHERE),
         (Self::Raft, alpn::RAFT),
         (Self::Api, alpn::API),
@@ -48,6 +52,7 @@ pub(crate) struct Faces {
     join: [Arc<ServerConfig>; 3],
     /// For what all members come for.
     members: [Arc<ServerConfig>; 3],
+    returning: Arc<ServerConfig>,
     /// For what only servers come for.
     servers: [Arc<ServerConfig>; 3],
 }
@@ -79,6 +84,10 @@ pub(crate) fn faces(
         |roles, protocol: &[u8]| speaks(accept(trust.clone(), roles, shown, refused()), protocol);
     let stranger = |protocol: &[u8]| speaks(accept_strangers((&me.key, &with_root)), protocol);
     Ok(Faces {
+        returning: speaks(
+            accept_returning(trust.clone(), shown, refused()),
+            alpn::RETURN,
+        )?,
         join: [
             stranger(alpn::JOIN)?,
             stranger(alpn::JOIN_ETCD)?,
@@ -110,6 +119,7 @@ impl ClusterListener {
             Purpose::JoinEtcd => faces.join[1].clone(),
             Purpose::JoinVault => faces.join[2].clone(),
             Purpose::Renew => faces.members[0].clone(),
+            Purpose::Return => faces.returning.clone(),
             Purpose::Session => faces.members[1].clone(),
             Purpose::Where => faces.members[2].clone(),
             Purpose::Raft => faces.servers[0].clone(),

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prism_control::{Control, Seat};
-use prism_identity::{Denied, Fingerprint, renew_at};
-use prism_state::{State, Whom};
+use prism_identity::{Denied, Fingerprint};
+use prism_state::{ServerRecord, State, Whom};
 use prism_store::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
@@ -16,13 +16,13 @@ use crate::{ClusterListener, MemberError};
 
 /// How soon a renewal that failed is tried again.
 const AGAIN: Duration = Duration::from_secs(60);
-/// Longest sleep until its own certificate is looked at.
-const LOOK: Duration = Duration::from_secs(3600);
-/// How often a server that does not lead looks whom the cluster keeps out.
-const FOLLOW: Duration = Duration::from_secs(2);
+/// How often all is looked at though nothing happens.
+const SELDOM: Duration = Duration::from_secs(3600);
+/// How often the time of day is looked at, which may be set, and on a server that does not lead whom the cluster keeps out.
+const LOOK: Duration = Duration::from_secs(1);
 
-/// Whom a state keeps out, and where the servers are.
-fn kept_out(state: &State) -> (Denied, Vec<String>) {
+/// Whom a state keeps out, where the servers are, and which were taken out.
+fn kept_out(state: &State) -> (Denied, Vec<ServerRecord>, Vec<ServerRecord>) {
     let mut denied = Denied::default();
     for record in state.denied() {
         match record.whom {
@@ -30,9 +30,11 @@ fn kept_out(state: &State) -> (Denied, Vec<String>) {
             Whom::Certificate(sha) => denied.certificates.insert(Fingerprint(sha)),
         };
     }
-    denied.holders.extend(state.gone_servers().map(|s| s.id));
-    let servers = state.servers().map(|s| s.address.clone()).collect();
-    (denied, servers)
+    (
+        denied,
+        state.servers().cloned().collect(),
+        state.gone_servers().cloned().collect(),
+    )
 }
 
 impl ClusterListener {
@@ -43,12 +45,15 @@ impl ClusterListener {
             let mut jitter = [0; 4];
             let _zero_will_do = getrandom::fill(&mut jitter);
             let jitter = u32::from_le_bytes(jitter);
-            let mut failed = false;
-            let vaulted = self.is_vaulted();
-            if vaulted {
+            if self.is_vaulted() {
                 tokio::spawn(
                     self.clone()
                         .renew_by_vault(dir.clone(), jitter, stop.clone()),
+                );
+            } else {
+                tokio::spawn(
+                    self.clone()
+                        .renew_in_time(dir.clone(), jitter, stop.clone()),
                 );
             }
             loop {
@@ -63,41 +68,51 @@ impl ClusterListener {
                         None => false,
                     };
                     if !told {
-                        tokio::time::sleep(FOLLOW).await;
+                        tokio::time::sleep(LOOK * 2).await;
                     }
                 };
-                let rotating = self.follow(here.as_ref(), &dir).await;
-                let at = renew_at(self.me().life, jitter);
-                let at = self.api_renewal(jitter).map_or(at, |api| api.min(at));
-                let at = if vaulted { i64::MAX } else { at };
-                let left = u64::try_from(at.saturating_sub(unix_now())).unwrap_or(0);
-                let wait = match (left, failed) {
-                    (0, true) => AGAIN,
-                    (left, _) => Duration::from_secs(left).min(LOOK),
-                };
-                let wait = if rotating { wait.min(PACE) } else { wait };
+                let is_changing = self.follow(here.as_ref(), &dir).await;
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = seats.changed() => {}
                     () = news() => {}
-                    () = tokio::time::sleep(wait) => {}
-                }
-                if unix_now() >= at {
-                    let renewed = self.renew_own(&dir);
-                    failed = renewed.is_err();
-                    if let Err(why) = renewed {
-                        tracing::error!(%why, "this server's certificate is not renewed; it is tried again");
-                    }
+                    () = tokio::time::sleep(if is_changing { PACE } else { SELDOM }) => {}
                 }
             }
         })
     }
 
+    /// By the time of day, and not by a timer: that stands still while the machine sleeps.
+    async fn renew_in_time(self: Arc<Self>, dir: PathBuf, jitter: u32, stop: CancellationToken) {
+        let mut failed: Option<Instant> = None;
+        while stop
+            .run_until_cancelled(tokio::time::sleep(LOOK))
+            .await
+            .is_some()
+        {
+            let own = self.me().life;
+            let mut lives = std::iter::once(own).chain(self.api_life());
+            if lives.any(|life| life.is_due(jitter, unix_now()))
+                && failed.is_none_or(|at| at.elapsed() > AGAIN)
+                && let Err(why) = self.renew_own(&dir)
+            {
+                tracing::error!(%why, "this server's certificate is not renewed; it is tried again");
+                failed = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Says how to tell whether the store's configuration has a server. One that was taken out is let in for so long: its vote may be needed
+    /// for its own removal.
+    pub fn follow_configuration(&self, has: impl Fn(u64) -> bool + Send + Sync + 'static) {
+        let _twice = self.configured.set(Box::new(has));
+    }
+
     /// Takes over whom the cluster keeps out now, and sends those of them away who are connected; goes on with a change of the root, and
-    /// says whether one is under way.
+    /// says whether that or a change of the servers is under way.
     pub(crate) async fn follow(&self, leader: Option<&Control>, dir: &Path) -> bool {
         let all = |s: &State| (kept_out(s), s.rotation().cloned());
-        let ((denied, servers), rotation) = match leader {
+        let ((mut denied, servers, gone), rotation) = match leader {
             Some(control) => control.read(all).await,
             None => match prism_control::admission(&*self.links.store).await {
                 Ok(state) => all(&state),
@@ -107,17 +122,22 @@ impl ClusterListener {
                 }
             },
         };
-        self.whereabouts.set_servers(servers);
+        let is_needed = |s: &&ServerRecord| self.configured.get().is_some_and(|has| has(s.number));
+        let (leaving, left): (Vec<&ServerRecord>, Vec<_>) = gone.iter().partition(is_needed);
+        denied.holders.extend(left.iter().map(|s| s.id));
+        let recalling = self.set_servers(&servers, &leaving);
         self.client_trust.set_denied(denied.clone());
         self.trust.set_denied(denied);
         self.connections.judge_again(&self.trust);
-        self.follow_rotation(rotation, (leader, dir)).await
+        self.follow_rotation(rotation, (leader, dir)).await || recalling || !leaving.is_empty()
     }
 
     fn renew_own(&self, dir: &Path) -> Result<(), MemberError> {
         let mut me = self.me();
         me.renew_own(unix_now())?;
-        me.save(dir)?;
+        if let Err(why) = me.save(dir) {
+            tracing::warn!(%why, "the new certificate is used all the same; each start makes another");
+        }
         self.show(&me)
     }
 }

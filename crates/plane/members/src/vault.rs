@@ -331,7 +331,7 @@ impl ClusterListener {
             let left = renew_at(life, jitter).saturating_sub(now);
             let wait = match u64::try_from(left) {
                 // Clocks may be set: it is looked at often.
-                Ok(left @ 1..) => left.min(60),
+                Ok(left @ 1..) => left.min(2),
                 // One that lives for minutes only may be due again at once.
                 _ if failed => again_in(life, now),
                 _ => 0,

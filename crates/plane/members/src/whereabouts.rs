@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use prism_control::{Control, Seat};
 use prism_identity::{Peer, Role};
-use prism_state::{Command, State};
+use prism_state::{Command, ServerRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{NodeId, Outcome, Rejection};
 
@@ -14,33 +15,30 @@ use crate::{ClusterListener, MemberError, alpn};
 
 /// What a server knows of where it and the others are.
 #[derive(Debug)]
-pub(crate) struct Whereabouts {
-    /// All servers, as far as this one knows.
-    servers: Mutex<Vec<String>>,
-    /// Where servers have said that they are, by number, since this one started: the configuration may still say where they were.
-    moved: Mutex<BTreeMap<u64, String>>,
+pub(crate) struct Whereabouts(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Of all servers, by the state.
+    addresses: Vec<String>,
+    /// When one was among them that was not before.
+    grown: Option<Instant>,
+    by_number: BTreeMap<u64, NodeId>,
+    /// Where servers were met since this one started. No commit can say so while a majority is looked for where it was.
+    met: BTreeMap<NodeId, String>,
 }
 
 impl Whereabouts {
     /// Of a server at this address that knows no other yet.
     pub(crate) fn new(address: &str) -> Self {
-        Self {
-            servers: Mutex::new(vec![address.to_owned()]),
-            moved: Mutex::default(),
-        }
+        Self(Mutex::new(Known {
+            addresses: vec![address.to_owned()],
+            ..Known::default()
+        }))
     }
 
-    /// Takes over where all servers are.
-    pub(crate) fn set_servers(&self, servers: Vec<String>) {
-        *self.servers() = servers;
-    }
-
-    fn servers(&self) -> MutexGuard<'_, Vec<String>> {
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn moved(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.moved.lock().unwrap_or_else(PoisonError::into_inner)
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -115,6 +113,10 @@ impl ClusterListener {
     ) -> BoxFuture<'a, Result<Directions, MemberError>> {
         Box::pin(async move {
             let mut dialled = self.dial(address, alpn::WHERE).await?;
+            self.whereabouts
+                .known()
+                .met
+                .insert(dialled.peer.holder.id, address.to_owned());
             let question = WhoLeads {
                 address: Some(self.links.address.clone()),
                 token,
@@ -123,28 +125,55 @@ impl ClusterListener {
         })
     }
 
-    /// Keeps where a server says that it is, before that is committed: the commit may need its vote, which is asked for there.
-    async fn note_moved(&self, control: &Control, id: NodeId, address: &str) {
-        let server = |s: &State| s.server(id).filter(|r| !r.gone).map(|r| r.number);
-        if let Some(number) = control.read(server).await {
-            self.whereabouts.moved().insert(number, address.to_owned());
+    /// Takes over which servers there are. Workers hear of them when they come, so those that came before one was added or has moved are to
+    /// come again, a few at a time; says whether any were.
+    pub(crate) fn set_servers(&self, servers: &[ServerRecord], leaving: &[&ServerRecord]) -> bool {
+        let mut known = self.whereabouts.known();
+        if servers
+            .iter()
+            .any(|s| !known.addresses.contains(&s.address))
+        {
+            known.grown = Some(Instant::now());
         }
+        known.addresses = servers.iter().map(|s| s.address.clone()).collect();
+        let all = servers.iter().chain(leaving.iter().copied());
+        known.by_number = all.map(|s| (s.number, s.id)).collect();
+        let Some(grown) = known.grown else {
+            return false;
+        };
+        let is_behind = |peer: &Peer, entered| peer.holder.role == Role::Worker && entered < grown;
+        let any = self
+            .connections
+            .recall(crate::rotation::RECALLED, is_behind)
+            > 0;
+        known.grown = any.then_some(grown);
+        any
     }
 
-    /// Where a server has said last that it is, to this one.
+    /// The node of a server.
+    pub fn server(&self, number: u64) -> Option<NodeId> {
+        self.whereabouts.known().by_number.get(&number).copied()
+    }
+
+    /// Where this server has met another last.
     pub fn moved(&self, number: u64) -> Option<String> {
-        self.whereabouts.moved().get(&number).cloned()
+        let id = self.server(number)?;
+        self.whereabouts.known().met.get(&id).cloned()
     }
 
     /// Who leads; a server that says where it is now is found there from now on.
     pub(crate) async fn directions(&self, peer: &Peer, asked: WhoLeads) -> Directions {
         let seat = self.links.seats.now();
         let mut again = false;
+        if let (Some(address), Role::Server) = (&asked.address, peer.holder.role) {
+            self.whereabouts
+                .known()
+                .met
+                .insert(peer.holder.id, address.clone());
+        }
         if let (Seat::Here(control), Role::Server) = (&seat, peer.holder.role) {
             let id = peer.holder.id;
-            if let Some(address) = &asked.address {
-                self.note_moved(control, id, address).await;
-            }
+
             if let Err(why) = introduced(control, id, asked).await {
                 tracing::warn!(server = %id, %why, "what a server says of itself was not noted");
                 again = why.retryable || why.outcome == Outcome::Unknown;
@@ -157,14 +186,14 @@ impl ClusterListener {
             Seat::There(address) => Leads::Other(address),
             Seat::Nowhere => Leads::Nobody,
         };
-        let servers = self.whereabouts.servers().clone();
+        let servers = self.whereabouts.known().addresses.clone();
         Directions { leads, servers }
     }
 
     /// Servers, as far as this one knows, but for itself.
     pub(crate) fn other_servers(&self) -> Vec<String> {
-        let servers = self.whereabouts.servers();
-        let others = servers.iter().filter(|s| **s != self.links.address);
+        let known = self.whereabouts.known();
+        let others = known.addresses.iter().filter(|s| **s != self.links.address);
         others.cloned().collect()
     }
 }

@@ -1,4 +1,4 @@
-//! A machine that was away for longer than its certificate is good: it is kept out until it joins again, and is then who it was.
+//! A machine that was away for longer than its certificate is good: that opens nothing but a renewal, for as long as it is a member.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 mod kit;
@@ -33,31 +33,22 @@ fn later(me: &Membership, server: &Membership, life: Lifetime) -> Membership {
 async fn whoever_was_away_for_too_long_joins_again_and_is_who_it_was() {
     let c = cluster().await;
     let me = c.member(7).await;
-    let day = 24 * 3600;
     let over = Lifetime {
-        from: now() - 2 * day,
-        until: now() - day,
+        from: now() - 200,
+        until: now() - 100,
     };
-    let mut away = later(&me, &c.server(), over);
+    let away = later(&me, &c.server(), over);
     // It is kept as it was, and read back.
     let dir = tempfile::tempdir().unwrap();
     away.save(dir.path()).unwrap();
     let kept = Membership::load(dir.path()).unwrap().unwrap();
     assert_eq!(kept.life, over);
     let expired = || c.listener.counts().refused.get("expired").copied();
-    let trust = away.trust().unwrap();
-    assert!(renew(c.address, &mut away, trust).await.is_err());
-    assert_eq!(away.life, over, "nothing has changed");
-    assert!(
-        until(|| async { expired() == Some(1) }).await,
-        "{:?}",
-        c.listener.counts()
-    );
-    // No session either: whatever it greets with, the connection is closed.
+    // No session: whatever it greets with, the connection is closed.
     let end = c.session(&away, hello(7)).await.end().await;
     let _closed_or_reset = end;
     assert!(
-        until(|| async { expired() == Some(2) }).await,
+        until(|| async { expired() == Some(1) }).await,
         "{:?}",
         c.listener.counts()
     );
@@ -93,4 +84,27 @@ async fn a_certificate_that_is_about_to_end_is_renewed_while_it_is_good() {
     renew(c.address, &mut short, trust).await.unwrap();
     assert!(short.life.until > now() + 80_000, "{:?}", short.life);
     assert_eq!(short.key.pin(), me.key.pin());
+}
+
+#[tokio::test]
+async fn a_certificate_that_is_out_of_date_is_renewed_unless_its_holder_is_kept_out() {
+    let c = cluster().await;
+    let me = c.member(7).await;
+    let renewed = async |from: i64| {
+        let life = Lifetime {
+            from: now() + from,
+            until: now() + from + 100,
+        };
+        let mut away = later(&me, &c.server(), life);
+        let trust = away.trust().unwrap();
+        renew(c.address, &mut away, trust).await.map(|()| away.life)
+    };
+    for from in [-200, 7_200] {
+        assert!(renewed(from).await.unwrap().covers(now()));
+    }
+    let (whom, why) = (prism_state::Whom::Node(node(7)), "stolen".to_owned());
+    c.propose(prism_state::Command::Deny { whom, why }).await;
+    assert!(
+        until(|| async { matches!(renewed(-200).await, Err(MemberError::KeptOut { .. })) }).await
+    );
 }

@@ -131,7 +131,7 @@ impl Authority for Desk {
 pub(crate) struct Served {
     pub(crate) face: Option<Face>,
     /// What those who use it from here pin.
-    pub(crate) pin: Option<Pin>,
+    pub(crate) pin: Option<crate::credentials::PinSource>,
 }
 
 /// The addresses of this machine, as the kernel says. Those that come later are not in its certificate; pins do not ask for them.
@@ -225,8 +225,11 @@ pub(crate) async fn serve(
     }
     if let Some(files) = &config.tls {
         let trust = listener.as_ref().map(|listener| listener.client_trust());
-        let (shown, pin) = Shown::open(files.clone(), trust).map_err(NodeError::TlsFiles)?;
+        let shown = Shown::open(files.clone(), trust).map_err(NodeError::TlsFiles)?;
         tasks.push(tokio::spawn(shown.clone().tend(stop.clone())));
+        let files = shown.clone();
+        let pin =
+            Box::new(move || Some(files.now.read().unwrap_or_else(PoisonError::into_inner).2));
         let face: Face = Arc::new(move || shown.now());
         return Ok(Served {
             face: Some(face),
@@ -239,7 +242,9 @@ pub(crate) async fn serve(
     })?;
     let names = names(config, api, opening.advertised.as_deref());
     listener.open_api(names).map_err(NodeError::Member)?;
-    let pin = listener.api_pin().map_err(NodeError::Refused)?;
+    listener.api_pin().map_err(NodeError::Refused)?;
+    let own = listener.clone();
+    let pin = Box::new(move || own.api_pin().ok());
     let first = listener.api_face().ok_or_else(|| {
         let why = "the API has no certificate";
         NodeError::Refused(Rejection::new(Reason::Internal, why))
@@ -255,7 +260,7 @@ pub(crate) async fn serve(
 struct Shown {
     files: TlsFiles,
     trust: Option<Arc<Trust>>,
-    now: RwLock<(Arc<ServerConfig>, Vec<Stamp>)>,
+    now: RwLock<(Arc<ServerConfig>, Vec<Stamp>, Pin)>,
 }
 
 /// What tells a file from itself before it was changed.
@@ -309,11 +314,11 @@ impl TlsFiles {
 }
 
 impl Shown {
-    fn open(files: TlsFiles, trust: Option<Arc<Trust>>) -> io::Result<(Arc<Self>, Pin)> {
+    fn open(files: TlsFiles, trust: Option<Arc<Trust>>) -> io::Result<Arc<Self>> {
         let stamps = files.stamps();
         let (config, pin) = files.load(trust.clone())?;
-        let now = RwLock::new((config, stamps));
-        Ok((Arc::new(Self { files, trust, now }), pin))
+        let now = RwLock::new((config, stamps, pin));
+        Ok(Arc::new(Self { files, trust, now }))
     }
 
     fn now(&self) -> Arc<ServerConfig> {
@@ -339,7 +344,8 @@ impl Shown {
             match self.files.load(self.trust.clone()) {
                 Ok((config, pin)) => {
                     tracing::info!(%pin, "the certificate of the API was changed, and is shown from now on");
-                    *self.now.write().unwrap_or_else(PoisonError::into_inner) = (config, stamps);
+                    *self.now.write().unwrap_or_else(PoisonError::into_inner) =
+                        (config, stamps, pin);
                 }
                 Err(why) => {
                     tracing::error!(%why, "the changed certificate of the API is not good; the one before is shown");

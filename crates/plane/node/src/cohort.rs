@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 
 use crate::error::NodeError;
 use crate::identity::Identity;
-use crate::worker_node::{Serves, enter, joining_key};
+use crate::joining::{Serves, enter, joining_key};
 use crate::{JoinConfig, NodeConfig};
 
 /// What is kept until this server is a member, or has founded.

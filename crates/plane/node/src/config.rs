@@ -42,6 +42,10 @@ pub struct NodeConfig {
     /// A server that gossip and consensus have not heard of for so long is taken out of the cluster, as long as the rest stays safe;
     /// `None`: never.
     pub remove_gone_after: Option<Duration>,
+    /// A worker that is away for so long is forgotten; `None`: never.
+    pub forget_workers_after: Option<Duration>,
+    /// Whether sandboxes have their files in memory where the data directory can carry none.
+    pub sandboxes_in_memory: bool,
     /// Whether plain, unisolated tasks may run here.
     pub allow_plain: bool,
     /// Whether tasks run as plain processes where no sandbox can be made.
@@ -56,8 +60,8 @@ pub struct NodeConfig {
     pub pressure_disk: f64,
     /// Whether everything that runs ends with the node (an embedded node and `dev`), or goes on (a service).
     pub runs_end_with_node: bool,
-    /// Makes an administrator's token under this name at every start, in place of the one before.
-    pub token_name: String,
+    /// The name of the first server's own token; `None`, and for every other server: `server-NAME`.
+    pub token_name: Option<&'static str>,
 }
 
 impl NodeConfig {
@@ -80,6 +84,8 @@ impl NodeConfig {
             strict_join: false,
             announce_mdns: false,
             remove_gone_after: Some(Duration::from_secs(24 * 3600)),
+            forget_workers_after: None,
+            sandboxes_in_memory: false,
             allow_plain: false,
             plain_instead: false,
             is_brief: false,
@@ -87,7 +93,7 @@ impl NodeConfig {
             pressure_threshold: 0.8,
             pressure_disk: 0.95,
             runs_end_with_node: true,
-            token_name: "dev".to_owned(),
+            token_name: Some("dev"),
         }
     }
 }

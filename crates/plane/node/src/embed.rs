@@ -36,7 +36,7 @@ pub struct Embedded {
 pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeError>> {
     Box::pin(async move {
         let mut settings = NodeConfig::new(config.data_dir.clone());
-        settings.token_name = "embedded".to_owned();
+        settings.token_name = Some("embedded");
         settings.plain_instead = true;
         settings.is_brief = true;
         settings.allow_plain = true;
@@ -50,7 +50,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeErr
         let (plain, node) = asked.await.expect("asking the runtime does not panic");
         Ok(Embedded {
             api_url: format!("http://{}", node.api),
-            token: node.token.clone(),
+            token: node.token(),
             plain,
             node,
         })

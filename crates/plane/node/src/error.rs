@@ -40,8 +40,10 @@ pub enum NodeError {
     InUse(String),
     /// It is no member, and has nothing to join with.
     NoToken,
-    /// It was away for longer than its certificate is good.
-    Expired,
+    /// One of several servers does not know where to listen for the others.
+    NoSerf(String),
+    /// One of several servers has the first name, and is started with the second.
+    Renamed(prism_types::Name, prism_types::Name),
     /// It is told of no server.
     NoServer,
     /// The servers have no leader now.
@@ -111,9 +113,8 @@ impl std::fmt::Display for NodeError {
             Self::NoToken => f.write_str(
                 "this node is no member of a cluster yet, and has no token to join with; nothing was started",
             ),
-            Self::Expired => f.write_str(
-                "this node was away for longer than its certificate is good; its place in the cluster is kept, and it needs a new token to come back",
-            ),
+            Self::NoSerf(data) => write!(f, "{data} is of one of several servers, which needs --serf; nothing was started"),
+            Self::Renamed(was, now) => write!(f, "this server has joined as {was}, and is started as {now}; nothing was started"),
             Self::NoLeader => f.write_str("no server leads the cluster now"),
             Self::NoServer => f.write_str("no server of the cluster was named or found"),
             Self::Unknown(server, e) => write!(f, "cannot find {server}: {e}"),
@@ -173,10 +174,10 @@ impl NodeError {
             Self::Vault(_) => Fault::Usage,
             Self::Listen(..) | Self::Serf(..) => Fault::Listen,
             Self::Member(e) => return Self::member_code(e),
-            Self::Foreign(_) | Self::Newer(_) => Fault::DataForeign,
+            Self::Foreign(_) | Self::Newer(_) | Self::Renamed(..) => Fault::DataForeign,
             Self::InUse(_) => Fault::DataInUse,
-            Self::NoToken | Self::NoServer => Fault::Usage,
-            Self::Expired => return Reason::Unauthenticated.as_code(),
+            Self::NoToken | Self::NoServer | Self::NoSerf(_) => Fault::Usage,
+
             Self::Unknown(..) | Self::NoLeader | Self::Strict(..) => Fault::Unreachable,
             Self::NoIdentity(_) | Self::StoreGone(_) => Fault::DataDamaged,
             Self::Advertise(_) => Fault::Usage,
@@ -224,7 +225,10 @@ impl NodeError {
             }
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Refused(_) => "start it again",
-            Self::Serf(..) => "take a free port: --serf 0.0.0.0:0",
+            Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
+                "take a free port: --serf 0.0.0.0:0"
+            }
+            Self::Serf(..) | Self::NoSerf(_) => "say where the others come to: --serf 0.0.0.0:4200",
             Self::NoIdentity(_) => "restore identity.json from its copy",
             Self::StoreGone(_) => {
                 "on another server: prismctl peer rm NAME; then let this one join with an empty directory"
@@ -257,7 +261,13 @@ impl NodeError {
             | Self::Unknown(..) => {
                 "see that a server is there, started with --serf: --join HOST:PORT"
             }
-            Self::Member(_) | Self::NoToken | Self::Expired => {
+            Self::Renamed(..) => {
+                "leave --name out: the machine may have another name than its node"
+            }
+            Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => {
+                "do as it says, and start it again with the same token"
+            }
+            Self::Member(_) | Self::NoToken => {
                 "on a server: prismctl server join-token; then start this with --token-file FILE"
             }
         }

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use crate::autopilot::{self, Seen, Sight};
-use crate::worker_node::resolve;
+use crate::joining::resolve;
 
 /// How often it is looked at what has changed.
 const LOOK: Duration = Duration::from_secs(1);

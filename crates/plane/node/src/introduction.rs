@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_control::{Seat, Seats};
-use prism_members::{ClusterListener, ServerToken};
+use prism_members::{ClusterListener, Leads, ServerToken};
 use prism_types::Reason;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
 use crate::keeper::Keeper;
-use crate::{members, outcast, own_token, way};
+use crate::{Credentials, members, own_token, way};
 
 /// How long a start waits for a leader when there may be another, and how often it looks.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -29,50 +30,52 @@ pub(crate) struct Introduction {
     pub(crate) name: String,
     /// Where it is kept.
     pub(crate) data: PathBuf,
+    /// Where it is given out.
+    pub(crate) credentials: watch::Sender<Credentials>,
 }
 
 impl Introduction {
-    /// Takes the administrator's token of the start before, where this server leads, or makes one: here, or at the leader, to which this
-    /// server says where it is. When nobody leads for a while the token is given out, and told to whoever leads later.
+    /// Goes on with the token of the start before, or makes one: one that was revoked stays so. When nobody leads for a while the token is
+    /// given out, and the task that is answered settles it with whoever leads later.
     pub(crate) async fn make(
         mut self,
         stop: CancellationToken,
-    ) -> Result<(String, Option<JoinHandle<()>>), NodeError> {
-        if let Seat::Here(control) = self.seats.look()
-            && let Some(text) = own_token::kept(&self.data, &self.name, &control).await
-        {
-            return Ok((text, None));
+    ) -> Result<Option<JoinHandle<()>>, NodeError> {
+        let mut new = None;
+        match own_token::kept(&self.data) {
+            Some(text) => self.credentials.send_modify(|now| now.token = text),
+            None => new = Some(self.new_token()),
         }
-        let (id, secret) = members::token_parts();
-        let token = prism_gateway::new_token(id, secret);
-        own_token::keep(&self.data, &token.text);
-        let made = ServerToken {
-            id,
-            name: self.name.clone(),
-            hash: token.hash,
-        };
         let end = Instant::now() + SETTLE;
-        while !self.told(&made).await? {
+        while !self.told(&mut new).await? {
             if Instant::now() > end {
                 tracing::warn!(
-                    "no server leads yet; this one takes part, and answers when one does"
+                    "no server leads yet; this one takes part, and answers when one does. If others have new addresses, name those with --join"
                 );
-                let later = tokio::spawn(async move {
-                    tokio::select! {
-                        () = self.later(made) => {}
-                        () = stop.cancelled() => {}
-                    }
-                });
-                return Ok((token.text, Some(later)));
+                return Ok(Some(tokio::spawn(async move {
+                    stop.run_until_cancelled(self.later(new)).await;
+                })));
             }
             let _changed = tokio::time::timeout(LOOK, self.seats.changed()).await;
         }
-        Ok((token.text, None))
+        Ok(None)
     }
 
-    async fn later(mut self, made: ServerToken) {
+    fn new_token(&self) -> ServerToken {
+        let (id, secret) = members::token_parts();
+        let token = prism_gateway::new_token(id, secret);
+        own_token::keep(&self.data, &token.text);
+        self.credentials.send_modify(|now| now.token = token.text);
+        ServerToken {
+            id,
+            name: self.name.clone(),
+            hash: token.hash,
+        }
+    }
+
+    async fn later(mut self, mut new: Option<ServerToken>) {
         loop {
-            match self.told(&made).await {
+            match self.told(&mut new).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => {
@@ -83,33 +86,47 @@ impl Introduction {
         }
     }
 
-    /// Whether the leader knows.
-    async fn told(&mut self, made: &ServerToken) -> Result<bool, NodeError> {
-        Ok(match (self.seats.look(), &self.listener) {
-            (Seat::Here(control), listener) => {
-                match prism_members::note_token(&control, made.clone()).await {
-                    // Another leads by now, or may later.
-                    Err(why)
-                        if matches!(why.reason, Reason::NotLeader | Reason::Pressure)
-                            && (listener.is_some() || !self.store.is_alone()) =>
-                    {
-                        false
-                    }
-                    noted => noted.map(|()| true).map_err(NodeError::Refused)?,
+    /// Whether the leader knows. `new`: the token, if it was made at this start.
+    async fn told(&mut self, new: &mut Option<ServerToken>) -> Result<bool, NodeError> {
+        let text = self.credentials.borrow().token.clone();
+        let seat = self.seats.look();
+        if let Seat::Here(control) = &seat {
+            if own_token::is_good_here(&text, control).await {
+                return Ok(true);
+            }
+            let token = new.get_or_insert_with(|| self.new_token()).clone();
+            return match prism_members::note_token(control, token).await {
+                // Another leads by now, or may later.
+                Err(why)
+                    if matches!(why.reason, Reason::NotLeader | Reason::Pressure)
+                        && (self.listener.is_some() || !self.store.is_alone()) =>
+                {
+                    Ok(false)
                 }
-            }
-            (Seat::There(leader), Some(listener)) => {
-                way::introduce(listener, [leader], Some(made)).await
-            }
+                noted => noted.map(|()| true).map_err(NodeError::Refused),
+            };
+        }
+        let Some(listener) = &self.listener else {
+            return Ok(false);
+        };
+        let servers = match seat {
+            Seat::There(leader) => vec![leader],
             // Whoever has just joined, or has moved, hears of the leader when that calls; the others may know.
-            (Seat::Nowhere, Some(listener)) => {
-                let known = self.store.others(self.peers.iter());
-                if let Some(why) = outcast::kept_out(listener, &known).await {
-                    return Err(NodeError::TakenOut(why));
-                }
-                way::introduce(listener, known, Some(made)).await
+            _ => self.store.others(self.peers.iter()),
+        };
+        let Some(leader) = way::introduce(listener, servers)
+            .await
+            .map_err(NodeError::TakenOut)?
+        else {
+            return Ok(false);
+        };
+        if new.is_none() {
+            match own_token::is_good_there(&text, listener, &leader).await {
+                Some(false) => *new = Some(self.new_token()),
+                known => return Ok(known.is_some()),
             }
-            _ => false,
-        })
+        }
+        let said = listener.introduce(&leader, new.clone()).await;
+        Ok(said.is_ok_and(|said| said.leads == Leads::Me))
     }
 }

@@ -167,7 +167,9 @@ impl Keeper {
     /// Whether there is no other server, and so nobody else can ever lead.
     pub(crate) fn is_alone(&self) -> bool {
         match self {
-            Self::Raft(store) => store.standing().borrow().servers.len() == 1,
+            Self::Raft(store) => {
+                matches!(&store.standing().borrow().servers[..], [only] if only.number == store.number())
+            }
             Self::Etcd(_) => false,
         }
     }
@@ -208,7 +210,7 @@ impl Keeper {
     ) -> BoxFuture<'static, ControlError> {
         match self {
             Self::Raft(store) => Box::pin(outcast::watch(store.clone(), seats, way, stop)),
-            Self::Etcd(_) => Box::pin(std::future::pending()),
+            Self::Etcd(on) => Box::pin(on.clone().taken_out()),
         }
     }
 
@@ -294,6 +296,6 @@ fn raft_peers(store: &Arc<RaftStore>) -> Peers {
                 heard: known.map_or(leader.then_some(Duration::ZERO), |p| p.heard),
             }
         };
-        standing.servers.iter().cloned().map(of).collect()
+        standing.with_leaving().cloned().map(of).collect()
     })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use prism_control::{Control, Seats};
 use prism_gateway::{Gateway, Joining};
 use prism_identity::{ClusterId, Role};
-use prism_members::{ClusterListener, Links, MemberError, Membership, UNKNOWN, unix_now};
+use prism_members::{ClusterListener, Links, MemberError, Membership, unix_now};
 use prism_membership::mdns::Announcement;
 use prism_state::{Command, MemberRecord, MemberRole};
 use prism_types::{Name, Reason, Rejection, TimeMs, TokenId};
@@ -23,8 +23,9 @@ use crate::cohort::{self, Outcome};
 use crate::error::NodeError;
 use crate::gossip::{Rumours, Setting};
 use crate::identity::{self, Identity};
+use crate::joining::{Serves, enter, fresh_id, joining_key, lock, resolve};
 use crate::keeper::Keeper;
-use crate::worker_node::{Serves, enter, fresh_id, joining_key, lock, resolve};
+use crate::remembered::{self, Remembered};
 use crate::{JoinConfig, NodeConfig, advertise, lan, strict};
 
 /// Where a server that joins others listens, unless it is told.
@@ -52,6 +53,8 @@ pub(crate) struct Opening {
     pub(crate) own: Option<Identity>,
     /// Where it listens.
     listens: Option<SocketAddr>,
+    /// For the next start, once this one has the directory.
+    remembered: Remembered,
     /// What signs for members, if that is not the cluster's own authority.
     pub(crate) vault: Option<Arc<Vault>>,
 }
@@ -114,9 +117,10 @@ pub(crate) async fn prepare(
         listener: None,
         own: None,
         listens: None,
+        remembered: Remembered::default(),
         vault,
     };
-    let number = opening.number();
+
     if joins.is_some() || config.etcd.is_some() {
         opening.lock = Some(lock(data)?);
     }
@@ -126,26 +130,22 @@ pub(crate) async fn prepare(
             data.display()
         )));
     }
-    let serf = match (config.serf, &config.join) {
-        (None, Some(_)) => Some(SERF.into()),
-        // One of several listens where it did, unless it is told.
-        (None, None) if number > 1 => Some(SERF.into()),
-        (serf, _) => serf,
-    };
-    let Some(serf) = serf else {
+    let Some(place) = opening.place(config) else {
         return Ok(opening);
     };
-    let listener = TcpListener::bind(serf).await;
-    let listener = listener.map_err(|e| NodeError::Serf(serf, e))?;
-    let listens = listener
-        .local_addr()
-        .map_err(|e| NodeError::Serf(serf, e))?;
+    let Place {
+        serf,
+        port,
+        advertise,
+    } = place;
+    let listening = remembered::listen(serf, port).await;
+    let (listener, listens) = listening.map_err(|e| NodeError::Serf(serf, e))?;
     let mut found: Vec<SocketAddr> = Vec::new();
     for server in &opening.peers {
         found.extend(resolve(server).await.unwrap_or_default());
     }
-    let (address, why) = advertise::choose(config.advertise.as_deref(), listens, &found)
-        .map_err(NodeError::Advertise)?;
+    let (address, why) =
+        advertise::choose(advertise.as_deref(), listens, &found).map_err(NodeError::Advertise)?;
     tracing::info!(%address, %why, "where members reach this server");
     strict::check(config, opening.me.as_ref(), Some(&address)).await?;
     if let Some(joining) = joins {
@@ -154,6 +154,11 @@ pub(crate) async fn prepare(
     opening.advertised = Some(address);
     opening.listener = Some(listener);
     opening.listens = Some(listens);
+    opening.remembered = Remembered {
+        serf: Some(listens),
+        advertise,
+        servers: Vec::new(),
+    };
     Ok(opening)
 }
 
@@ -188,7 +193,45 @@ async fn begun(control: &Control) -> Result<ClusterId, NodeError> {
     tokio::time::timeout(BEGIN, given).await.map_err(late)
 }
 
+/// Where a server listens for members.
+struct Place {
+    serf: SocketAddr,
+    /// That of the start before.
+    port: Option<u16>,
+    advertise: Option<String>,
+}
+
 impl Opening {
+    /// Where it is told; a member that is not told listens where it did.
+    fn place(&self, config: &NodeConfig) -> Option<Place> {
+        let before = self
+            .me
+            .as_ref()
+            .map(|_| Remembered::load(&config.data_dir))
+            .unwrap_or_default();
+        let usual = (config.join.is_some() || self.number() > 1).then(|| SERF.into());
+        Some(Place {
+            serf: config.serf.or(before.serf).or(usual)?,
+            port: before.serf.map(|at| at.port()),
+            advertise: config
+                .advertise
+                .clone()
+                .or(before.advertise.filter(|_| config.serf.is_none())),
+        })
+    }
+
+    /// Whether it has what one of several servers needs, if it is one.
+    pub(crate) fn fits(&self, data: &Path, store: &Keeper) -> Result<(), NodeError> {
+        let data = data.display().to_string();
+        if self.me.is_none() && store.has_others() {
+            return Err(NodeError::NoIdentity(data));
+        }
+        if self.listener.is_none() && !store.others(std::iter::empty()).is_empty() {
+            return Err(NodeError::NoSerf(data));
+        }
+        Ok(())
+    }
+
     /// Joins others for the first time, or founds a cluster together with them.
     async fn come(
         &mut self,
@@ -228,23 +271,21 @@ impl Opening {
         self.me.as_ref().map_or(1, Membership::number)
     }
 
-    /// Who this node is.
+    /// Who this node is. Only a server that is alone takes another name.
     pub(crate) fn identity(
         &mut self,
         data: &Path,
         name: Option<&Name>,
+        is_alone: bool,
     ) -> Result<Identity, NodeError> {
         let directory = |e| NodeError::Directory(data.display().to_string(), e);
         let before = identity::kept(data).map_err(directory)?;
         if let (Some(me), Some(before), Some(name)) = (&self.me, &before, name)
             && me.node == before.id
             && before.name != *name
-            && self.number() > 1
+            && !is_alone
         {
-            return Err(NodeError::Foreign(format!(
-                "this server has joined as {}, and is started as {name}; leave --name out, or start with an empty directory",
-                before.name
-            )));
+            return Err(NodeError::Renamed(before.name.clone(), name.clone()));
         }
         let own = match self.own.take() {
             Some(own) => own,
@@ -280,7 +321,9 @@ impl Opening {
                 }
                 None => drop(me.renew_own(unix_now()).map_err(NodeError::Member)?),
             }
-            me.save(data).map_err(NodeError::Member)?;
+            if let Err(why) = me.save(data) {
+                tracing::warn!(%why, "the new certificate is used all the same");
+            }
         }
         let Some(control) = seats
             .here()
@@ -303,10 +346,11 @@ impl Opening {
                     Some(vault) => Membership::found_by(vault, cluster, own.id).await,
                     None => Membership::found(cluster, own.id, unix_now()),
                 };
-                none.insert(me.map_err(NodeError::Member)?)
+                let me = me.map_err(NodeError::Member)?;
+                me.save(data).map_err(NodeError::Member)?;
+                none.insert(me)
             }
         };
-        me.save(data).map_err(NodeError::Member)?;
         let Some(address) = self.advertised.clone() else {
             // It signs for its API alone: nobody comes to it.
             return Ok(());
@@ -418,9 +462,21 @@ impl Opening {
         if let Some(vault) = &self.vault {
             listener.issue_by(vault.clone());
         }
+        self.remembered.save(data);
+        if let Keeper::Raft(store) = store {
+            let standing = store.standing();
+            listener.follow_configuration(move |number| {
+                standing.borrow().with_leaving().any(|s| s.number == number)
+            });
+        }
         // Nobody who was removed comes in between.
         listener.settle(data).await;
-        let serve = prism_members::serve(socket, listener.clone(), UNKNOWN, stop.clone());
+        let serve = prism_members::serve(
+            socket,
+            listener.clone(),
+            crate::open_files::for_strangers(),
+            stop.clone(),
+        );
         let tend = listener.clone().tend(data.to_owned(), stop.clone());
         tasks.extend([tokio::spawn(serve), tokio::spawn(tend)]);
         Ok(Some(listener))

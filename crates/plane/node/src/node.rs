@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use prism_control::{ControlError, Seat, Seats};
 use prism_faults::point;
-use prism_gateway::{DiskGauge, DiskRoom, Gateway, GatewayConfig, Ground};
+use prism_gateway::{Gateway, GatewayConfig};
 use prism_membership::mdns::Announcement;
 use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
@@ -20,26 +20,26 @@ use prism_store::BoxFuture;
 use prism_types::{Bytes, NodeId};
 use prism_worker::{PlainInstead, Worker};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::NodeConfig;
+use crate::credentials::{self, Credentials};
 use crate::error::NodeError;
 use crate::host_files::EngineFiles;
 use crate::introduction::Introduction;
 use crate::keeper::{self, Keeper};
 use crate::members::{self, Opening};
 use crate::way::Way;
-use crate::{cohort, format, gossip, identity, seat, session};
+use crate::{
+    cohort, disk, forget, format, gossip, identity, open_files, remembered, seat, session,
+};
 
 /// How long the parts of a node may take to stop.
 pub(crate) const STOP_WAIT: Duration = Duration::from_secs(10);
 /// The exit status of a process in which a part of the node panicked.
 const EXIT_PANIC: i32 = 70;
-/// Free space that is kept for what was accepted, at most; less on a small disk.
-const DISK_KEPT: Bytes = Bytes(256 << 20);
-/// The same for files.
-const FILES_KEPT: u64 = 1_000;
 /// Logs kept on a node.
 const LOGS_TOTAL: Bytes = Bytes(4 << 30);
 
@@ -69,12 +69,13 @@ pub struct Node {
     pub api: SocketAddr,
     /// Whether that is with TLS.
     pub tls: bool,
-    /// What those who use it pin then.
-    pub pin: Option<prism_identity::Pin>,
+
     /// Where members come to, if they may.
     pub serf: Option<String>,
-    /// An administrator's token.
-    pub token: String,
+    /// What those who use it from here need.
+    pub credentials: watch::Receiver<Credentials>,
+    /// Its name.
+    pub name: prism_types::Name,
     /// Its id.
     pub id: NodeId,
     seats: Seats,
@@ -107,7 +108,7 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
         keeper::fits(data, &config)?;
         let kept = members::kept(data)?;
         let mut opening = members::prepare(&config, kept).await?;
-        let way = Way::default();
+        let way = Way::new(&opening.peers);
         let store = Keeper::open(&config, &mut opening, &way).await?;
         match start_on(&config, store.clone(), way, opening).await {
             Ok(node) => Ok(node),
@@ -136,21 +137,16 @@ async fn start_on(
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
     let (listener, api) = listen(config.api, data).await?;
-    if opening.me.is_none() && store.has_others() {
-        return Err(NodeError::NoIdentity(data.display().to_string()));
-    }
-    let identity = opening.identity(data, config.name.as_ref())?;
+    opening.fits(data, &store)?;
+    let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
+    let token_name = config.token_name.filter(|_| opening.number() == 1);
     let mut parts = lead(&store, way.clone(), identity.id).await?;
     let (worker, runtime) = open_apart(config, &identity).await?;
     opening.found(data, &parts.seats, &identity).await?;
     cohort::admit(data, config.expect, &parts.seats).await?;
     let desk = crate::api::Desk::new(data);
     let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
-    let ground = Ground {
-        seats: parts.seats.clone(),
-        store: store.store(),
-        reach: Some(way.reach()),
-    };
+    let ground = way.ground(&parts.seats, &store);
     let gateway = Gateway::new(api, ground, gateway, parts.stop_serving.clone());
     let announced = opening.announce(config, &identity);
     let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
@@ -159,19 +155,19 @@ async fn start_on(
     let known = opened.await?;
     if let Some(listener) = &known {
         way.open(listener.clone());
-        if let Some(token) = config.expect.and_then(|e| e.token) {
-            listener.answer_cohort(&token).map_err(NodeError::Member)?;
-        }
+        look_after_members(config, listener, (&store, &way), &mut parts)?;
     }
+    let (told, credentials) = watch::channel(Credentials::default());
     let introduction = Introduction {
         seats: parts.seats.clone(),
         store: store.clone(),
         listener: known.clone(),
         peers: opening.peers.clone(),
-        name: config.token_name.clone(),
+        name: token_name.map_or_else(|| format!("server-{}", identity.name), str::to_owned),
+        credentials: told.clone(),
         data: data.clone(),
     };
-    let (token, later) = introduction.make(parts.stop_serving.clone()).await?;
+    let later = introduction.make(parts.stop_serving.clone()).await?;
     parts.serving.extend(later);
     store.began(data, &parts.seats).await?;
     let served = crate::api::serve(
@@ -181,15 +177,19 @@ async fn start_on(
         (&mut parts.serving, &parts.stop_serving),
     )
     .await?;
+    let follow = |pin| credentials::follow_pin(told, pin, parts.stop_serving.clone());
+    parts
+        .serving
+        .extend(served.pin.map(follow).map(tokio::spawn));
     let serve = tokio::spawn(serve_api(listener, gateway, served.face));
     let session = session::keep(parts.seats.clone(), way, worker, parts.stop_serving.clone());
     parts.serving.extend([serve, tokio::spawn(session)]);
     Ok(Node {
         api,
         tls: config.api_tls,
-        pin: served.pin,
         serf,
-        token,
+        credentials,
+        name: identity.name,
         id: identity.id,
         seats: parts.seats,
         store,
@@ -204,23 +204,37 @@ async fn start_on(
     })
 }
 
-/// Listens where it is told. Where any port will do it is that of the start before, if that is free: whoever waits finds it again.
+/// Begins what a server does once members can come to it.
+fn look_after_members(
+    config: &NodeConfig,
+    listener: &prism_members::ClusterListener,
+    (store, way): (&Keeper, &Way),
+    parts: &mut Parts,
+) -> Result<(), NodeError> {
+    if let Some(token) = config.expect.and_then(|e| e.token) {
+        listener.answer_cohort(&token).map_err(NodeError::Member)?;
+    }
+    let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let forget = forget::long_gone(seats.clone(), config.forget_workers_after, stop.clone());
+    let room = disk::hand_over_when_full(
+        config.data_dir.clone(),
+        store.clone(),
+        (seats.clone(), way.clone()),
+        stop.clone(),
+    );
+    parts
+        .serving
+        .extend([tokio::spawn(forget), tokio::spawn(room)]);
+    Ok(())
+}
+
+/// Listens for the API, and keeps its port for the next start.
 async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr), NodeError> {
     let failed = |e| NodeError::Listen(api, e);
     let kept = data.join("port");
     let before = fs::read_to_string(&kept).ok();
     let before = before.and_then(|text| text.trim_end().parse().ok());
-    let again = match before.filter(|_| api.port() == 0) {
-        Some(port) => TcpListener::bind(SocketAddr::new(api.ip(), port))
-            .await
-            .ok(),
-        None => None,
-    };
-    let listener = match again {
-        Some(listener) => listener,
-        None => TcpListener::bind(api).await.map_err(failed)?,
-    };
-    let listens = listener.local_addr().map_err(failed)?;
+    let (listener, listens) = remembered::listen(api, before).await.map_err(failed)?;
     if before != Some(listens.port()) {
         // Without it the next start is elsewhere.
         let _ = fs::write(kept, format!("{}\n", listens.port()));
@@ -239,13 +253,14 @@ fn gateway_config(
     let name = identity.name.to_string();
     let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
     gateway.token_hint =
-        "restart this server: it makes an administrator's token at every start".to_owned();
-    gateway.disk = Some(disk_gauge(&config.data_dir, store, &name));
+        "restart this server: it makes an administrator's token when it has none".to_owned();
+    gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
     gateway.joining = opening.joining()?;
     gateway.peers = Some(store.peers(&parts.seats));
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
     gateway.tls = config.api_tls;
+    gateway.connections_max = open_files::for_api();
     gateway.authority = Some(desk.clone());
     // Beneath an etcd servers need not know each other.
     if let Keeper::Raft(raft) = store
@@ -301,34 +316,6 @@ async fn lead(store: &Keeper, way: Way, own: NodeId) -> Result<Parts, NodeError>
     })
 }
 
-/// Tells the gateway how much room there is: a last part of the disk is kept for the results of what was accepted.
-fn disk_gauge(data: &Path, store: &Keeper, node: &str) -> DiskGauge {
-    let (data, store, node) = (data.to_owned(), store.clone(), node.to_owned());
-    DiskGauge::new(move || {
-        if store.is_disk_full() {
-            return DiskRoom::Full(format!("the data disk of {node} is full"));
-        }
-        let Ok(disk) = rustix::fs::statvfs(&data) else {
-            return DiskRoom::Enough;
-        };
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if disk.f_files > 0 && disk.f_favail < (disk.f_files / 20).min(FILES_KEPT) {
-            return DiskRoom::Low(format!(
-                "the data disk of {node} takes only {} more files (inodes), which are kept for work that was accepted",
-                disk.f_favail
-            ));
-        }
-        if free >= (total / 20).min(DISK_KEPT.0) {
-            return DiskRoom::Enough;
-        }
-        let (free, total) = (free >> 20, total >> 20);
-        DiskRoom::Low(format!(
-            "the data disk of {node} has {free} of {total} MiB left, which is kept for work that was accepted"
-        ))
-    })
-}
-
 /// On a thread that may block: a supervisor that went away tells so while the runtime opens.
 async fn open_apart(
     config: &NodeConfig,
@@ -354,6 +341,7 @@ pub(crate) fn open_worker(
     settings.labels = config.labels.clone();
     settings.capacity = config.capacity;
     settings.allow_plain = config.allow_plain;
+    settings.sandboxes_in_memory = config.sandboxes_in_memory;
     settings.makes_ahead = !config.is_brief;
     if config.plain_instead {
         settings.plain_instead = PlainInstead::All;
@@ -387,10 +375,19 @@ impl Node {
     pub fn failed(&mut self) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move {
             match (&mut self.leading).await {
-                Ok(outcome) => outcome,
+                Ok(outcome) => {
+                    // Its work is given to others, and nobody could end it any more.
+                    self.runs_end |= matches!(outcome, Err(ControlError::TakenOut(_)));
+                    outcome
+                }
                 Err(panic) => std::panic::resume_unwind(panic.into_panic()),
             }
         })
+    }
+
+    /// An administrator's token.
+    pub fn token(&self) -> String {
+        self.credentials.borrow().token.clone()
     }
 
     /// Which tasks no sandbox can be made for here.

@@ -22,12 +22,12 @@ use tokio_util::sync::CancellationToken;
 use crate::NodeConfig;
 use crate::error::NodeError;
 use crate::identity::Identity;
+use crate::joining::fresh_id;
 use crate::keeper::Turn;
 use crate::members::Opening;
 use crate::node::STOP_WAIT;
 use crate::seat::lost;
 use crate::way::Way;
-use crate::worker_node::fresh_id;
 
 /// How long a start waits for a leadership without which it cannot go on: longer than that of an earlier process of this server lasts.
 const FIRST: Duration = Duration::from_secs(15);
@@ -164,7 +164,7 @@ impl OnEtcd {
     ) -> Result<Arc<Self>, NodeError> {
         let data = &config.data_dir;
         let before = kept(data)?;
-        let me = opening.identity(data, config.name.as_ref())?;
+        let me = opening.identity(data, config.name.as_ref(), opening.advertised.is_none())?;
         opening.own = Some(me.clone());
         let mut settings = etcd.clone();
         settings.name = me.name.to_string();
@@ -192,7 +192,7 @@ impl OnEtcd {
         let joined = opening.me.as_ref().map(|me| me.cluster);
         let own = own_state(data, before.clone(), &etcd.prefix, joined, found)?;
         if state.server(me.id).is_some_and(|server| server.gone) {
-            return Err(NodeError::Foreign(format!(
+            return Err(NodeError::TakenOut(format!(
                 "{} is of server {}, which was taken out of cluster {}",
                 data.display(),
                 me.name,
@@ -377,6 +377,23 @@ impl OnEtcd {
         tracing::error!("this server was taken out of the cluster; it does not lead any more");
         let on = self.clone();
         let _done = tokio::spawn(async move { on.retire().await }).await;
+    }
+
+    /// Until it has given up its part because it was taken out.
+    pub(crate) async fn taken_out(self: Arc<Self>) -> ControlError {
+        let _held_here = self
+            .retired
+            .subscribe()
+            .wait_for(|retired| *retired)
+            .await
+            .map(drop);
+        let is_out =
+            |all: &Vec<ServerRecord>| !all.is_empty() && all.iter().all(|s| s.id != self.me.id);
+        let _held_here = self.servers.subscribe().wait_for(is_out).await.map(drop);
+        ControlError::TakenOut(format!(
+            "this server ({}) was taken out of cluster {}",
+            self.me.name, self.own.cluster
+        ))
     }
 
     /// Takes over who the servers are; whether this one was taken out.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_control::{ControlError, Seat, Seats};
-use prism_members::{ClusterListener, MemberError};
+use prism_members::ClusterListener;
 use prism_raft::RaftStore;
 use tokio_util::sync::CancellationToken;
 
@@ -13,21 +13,11 @@ use crate::servers;
 use crate::way::Way;
 
 /// How often the servers that say nothing are asked.
-const ASK: Duration = Duration::from_secs(2);
+const ASK: Duration = Duration::from_secs(1);
 /// From when on one that this server leads says nothing.
 const SILENT: Duration = Duration::from_secs(3);
 
-/// Whether a server at one of these addresses keeps this one out; says which.
-pub(crate) async fn kept_out(listener: &ClusterListener, servers: &[String]) -> Option<String> {
-    for server in servers {
-        if let Err(MemberError::KeptOut { address }) = listener.introduce(server, None).await {
-            return Some(told(listener, &address.to_string()));
-        }
-    }
-    None
-}
-
-fn told(listener: &ClusterListener, address: &str) -> String {
+pub(crate) fn told(listener: &ClusterListener, address: &str) -> String {
     format!(
         "this server (node {}) was taken out of cluster {}: the server at {address} goes on without it and keeps it out; what \
          it holds of the cluster's state does not count any more",
@@ -36,10 +26,10 @@ fn told(listener: &ClusterListener, address: &str) -> String {
     )
 }
 
-/// Those to be asked: all others while nobody leads, the silent ones while this server does.
-fn silent(store: &RaftStore, seat: &Seat) -> Vec<String> {
+/// Those to be asked: all others while nobody leads, which also tells them where this server is; the silent ones while it does.
+fn silent(store: &RaftStore, seat: &Seat, way: &Way) -> Vec<String> {
     match seat {
-        Seat::Nowhere => servers::others(store, std::iter::empty()),
+        Seat::Nowhere => servers::others(store, way.told().iter()),
         Seat::There(_) => Vec::new(),
         Seat::Here(_) => {
             let progress = store.progress();
@@ -73,8 +63,8 @@ pub(crate) async fn watch(
         let Some(listener) = way.listener() else {
             continue;
         };
-        let ask = silent(&store, &seats.now());
-        if let Some(why) = kept_out(&listener, &ask).await {
+        let ask = silent(&store, &seats.now(), &way);
+        if let Err(why) = crate::way::introduce(&listener, ask).await {
             return ControlError::TakenOut(why);
         }
     }

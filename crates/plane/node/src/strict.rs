@@ -8,7 +8,7 @@ use prism_members::{MemberError, Membership, probe};
 
 use crate::NodeConfig;
 use crate::error::NodeError;
-use crate::worker_node::resolve;
+use crate::joining::resolve;
 
 /// The roots of the cluster that is meant: of the one that it belongs to, or of the one that its token names.
 fn pins(config: &NodeConfig, me: Option<&Membership>) -> Vec<Pin> {

@@ -2,22 +2,50 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use prism_gateway::Reach;
-use prism_members::{ClusterListener, Leads, ServerToken};
+use prism_gateway::{Ground, Reach};
+use prism_members::{ClusterListener, Directions, Leads, MemberError};
 use prism_raft::{Dial, Pipe, Standing};
 use prism_store::BoxFuture;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// How long the others are waited for once a server has answered.
+const STRAGGLERS: Duration = Duration::from_secs(2);
 
 /// See the module.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Way(
     Arc<OnceLock<Arc<ClusterListener>>>,
     /// Where the servers are now.
     Arc<OnceLock<watch::Receiver<Standing>>>,
+    /// Servers that it was told of at this start.
+    Arc<[String]>,
 );
 
 impl Way {
+    pub(crate) fn new(told: &[String]) -> Self {
+        Self(Arc::default(), Arc::default(), told.into())
+    }
+
+    pub(crate) fn told(&self) -> &[String] {
+        &self.2
+    }
+
+    /// What the gateway stands on.
+    pub(crate) fn ground(
+        &self,
+        seats: &prism_control::Seats,
+        store: &crate::keeper::Keeper,
+    ) -> Ground {
+        Ground {
+            seats: seats.clone(),
+            store: store.store(),
+            reach: Some(self.reach()),
+        }
+    }
+
     /// From now on there is one.
     pub(crate) fn open(&self, listener: Arc<ClusterListener>) {
         // Opened once, at the start.
@@ -48,7 +76,7 @@ impl Way {
     }
 
     /// For requests to the API.
-    pub(crate) fn reach(&self) -> Reach {
+    fn reach(&self) -> Reach {
         let way = self.clone();
         Arc::new(move |address| {
             let way = way.clone();
@@ -61,32 +89,56 @@ impl Way {
     }
 }
 
-/// Tells the leader where this server is, and of a token for those who use it: asks each of these servers who leads, and then whoever
-/// does. Says whether it is told.
+/// Tells these servers where this one is and asks who leads, all at once: an address that is gone takes seconds to say nothing.
+fn ask_all(
+    listener: &Arc<ClusterListener>,
+    servers: Vec<String>,
+) -> JoinSet<(String, Result<Directions, MemberError>)> {
+    let ask = |server: String| {
+        let listener = listener.clone();
+        async move {
+            let said = listener.introduce(&server, None).await;
+            (server, said)
+        }
+    };
+    servers.into_iter().map(ask).collect()
+}
+
+/// Tells the leader where this server is, by way of these servers. Answers where the leader is, if it was told.
+///
+/// # Errors
+/// What to say when the cluster goes on without this server.
 pub(crate) async fn introduce(
-    listener: &ClusterListener,
-    servers: impl IntoIterator<Item = String>,
-    token: Option<&ServerToken>,
-) -> bool {
-    for server in servers {
-        let said = match listener.introduce(&server, token.cloned()).await {
-            Ok(said) => said,
-            Err(why) => {
-                tracing::debug!(%server, %why, "a server does not say who leads");
-                continue;
+    listener: &Arc<ClusterListener>,
+    servers: Vec<String>,
+) -> Result<Option<String>, String> {
+    let mut asked = ask_all(listener, servers);
+    let mut patience = None;
+    while let Ok(Some(Ok((server, said)))) =
+        tokio::time::timeout(patience.unwrap_or(Duration::MAX), asked.join_next()).await
+    {
+        match said.map(|said| said.leads) {
+            Ok(Leads::Me) => return Ok(Some(server)),
+            Ok(Leads::Other(leader)) => {
+                if listener
+                    .introduce(&leader, None)
+                    .await
+                    .is_ok_and(|said| said.leads == Leads::Me)
+                {
+                    return Ok(Some(leader));
+                }
             }
-        };
-        let leader = match said.leads {
-            Leads::Me => return true,
-            Leads::Other(leader) => leader,
-            Leads::Nobody => continue,
-        };
-        let asked = listener.introduce(&leader, token.cloned()).await;
-        if asked.is_ok_and(|said| said.leads == Leads::Me) {
-            return true;
+            Ok(Leads::Nobody) => patience = Some(STRAGGLERS),
+            Err(MemberError::KeptOut { address }) => {
+                return Err(crate::outcast::told(listener, &address.to_string()));
+            }
+            Err(why @ MemberError::NotTrusted { .. }) => {
+                tracing::warn!(%why, "a server cannot be asked who leads")
+            }
+            Err(why) => tracing::debug!(%server, %why, "a server does not say who leads"),
         }
     }
-    false
+    Ok(None)
 }
 
 impl Dial for Way {

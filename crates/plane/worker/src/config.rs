@@ -36,6 +36,8 @@ pub struct Config {
     /// Whether tasks that ask for no disk have their files on it too. The worker finds out by itself: nothing would count them in memory,
     /// and where that space is full a program may go on without what it could not write.
     pub files_on_disk: bool,
+    /// Whether sandboxes have their files in memory where the disk can carry none: for a node whose work ends with it.
+    pub sandboxes_in_memory: bool,
     /// Memory in use, as a share of all, above which nothing new is started (0 to 1). Default 0.8.
     pub pressure_memory: f64,
     /// Disk in use, as a share of all, above which nothing new is started (0 to 1). Default 0.95: a laptop's disk is often
@@ -68,6 +70,7 @@ impl Config {
             allow_plain: false,
             plain_instead: PlainInstead::None,
             files_on_disk: false,
+            sandboxes_in_memory: false,
             pressure_memory: 0.8,
             pressure_disk: 0.95,
             log_bytes: 16 << 20,

@@ -67,7 +67,7 @@ pub fn capacity(data_dir: &Path) -> Resources {
     let (used, total) = disk(data_dir).unwrap_or((0, 0));
     let memory = memory().map_or(0, |(_, total)| total);
     Resources {
-        cpu: MilliCpu(cpus().saturating_mul(1000)),
+        cpu: MilliCpu(milli_cpus()),
         memory: Bytes(memory - memory / 10),
         disk: Bytes(total.saturating_sub(used)),
     }
@@ -114,6 +114,18 @@ fn of_container() -> Option<(u64, u64)> {
         });
         Some((number(used)?.saturating_sub(files.sum()), number(limit)?))
     };
+    let groups = own_groups();
+    let limited = groups
+        .iter()
+        .filter_map(|dir| of(dir, "memory.max", "memory.current"));
+    limited.min_by_key(|(_, limit)| *limit).or_else(|| {
+        let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
+        of(Path::new("/sys/fs/cgroup/memory"), limit, used)
+    })
+}
+
+/// The groups of cgroup v2 from the root down to that of this process.
+fn own_groups() -> Vec<PathBuf> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let way = own.lines().find_map(|line| line.strip_prefix("0::/"));
     let mut at = PathBuf::from("/sys/fs/cgroup");
@@ -125,13 +137,36 @@ fn of_container() -> Option<(u64, u64)> {
         at.push(part);
         groups.push(at.clone());
     }
-    let limited = groups
-        .iter()
-        .filter_map(|dir| of(dir, "memory.max", "memory.current"));
-    limited.min_by_key(|(_, limit)| *limit).or_else(|| {
-        let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-        of(Path::new("/sys/fs/cgroup/memory"), limit, used)
-    })
+    groups
+}
+
+/// Thousandths of a processor that this process may use. The standard library rounds a quota of 1.5 down to 1.
+fn milli_cpus() -> u32 {
+    let whole = cpus().saturating_mul(1000);
+    let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
+    let of_v1 = ["quota", "period"]
+        .map(|of| read(format!("/sys/fs/cgroup/cpu/cpu.cfs_{of}_us").into()))
+        .concat();
+    let texts = own_groups()
+        .into_iter()
+        .map(|dir| read(dir.join("cpu.max")))
+        .chain([of_v1]);
+    let quota = texts.filter_map(|text| quota_in(&text)).min();
+    let seen = rustix::thread::sched_getaffinity(None).map_or(0, |set| set.count());
+    quota
+        .unwrap_or(whole)
+        .min(seen.saturating_mul(1000))
+        .max(whole)
+}
+
+/// Of `QUOTA PERIOD`.
+fn quota_in(text: &str) -> Option<u32> {
+    let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
+    let share = numbers
+        .next()??
+        .saturating_mul(1000)
+        .checked_div(numbers.next()??)?;
+    u32::try_from(share).ok()
 }
 
 /// The same of the whole machine.
@@ -271,6 +306,14 @@ mod tests {
         assert!(keeps_files_on_disk(&[disk.clone(), none.clone()]));
         assert!(!keeps_files_on_disk(&[disk]));
         assert!(!keeps_files_on_disk(&[capability(ON_DISK, false), none]));
+    }
+
+    #[test]
+    fn a_quota_keeps_its_fraction() {
+        assert_eq!(
+            ["150000 100000\n", "max 100000", "-1\n100000\n", ""].map(quota_in),
+            [Some(1500), None, None, None]
+        );
     }
 
     #[test]

@@ -254,6 +254,9 @@ pub(crate) fn task(
     })
 }
 
+/// Why nothing can be done that needs a sandbox's files on disk.
+pub(crate) const IN_MEMORY: &str = "sandboxes have their files in memory here, without snapshots and gone at a stop, for the data directory can carry no overlay; put it on a volume (prismd --data-dir)";
+
 /// What a sandbox may write.
 pub(crate) fn disk_of(spec: &SandboxSpec) -> Bytes {
     match spec.resources.disk {
@@ -275,9 +278,14 @@ pub(crate) fn sandbox(
         isolation: Isolation::Sandboxed,
         image,
         layers: Vec::new(),
-        scratch: Scratch::Disk {
-            dir: scratch(&config.data_dir, &run),
-            bytes: disk_of(spec),
+        scratch: match config.sandboxes_in_memory {
+            true => Scratch::Memory {
+                bytes: disk_of(spec).min(Bytes(spec.resources.memory.max(MEMORY_MIN).0 / 2)),
+            },
+            false => Scratch::Disk {
+                dir: scratch(&config.data_dir, &run),
+                bytes: disk_of(spec),
+            },
         },
         program: None,
         files: Vec::new(),

@@ -29,9 +29,11 @@ pub(crate) fn collect(
     dir: &Path,
     wanted: &Wanted,
 ) -> TaskOutcome {
+    let unread = std::cell::Cell::new(None);
     let read = |stream, max| {
-        logs::tail(dir, stream, max).unwrap_or_else(|e| {
-            tracing::warn!(?task, error = %e, "could not read a task's output; its result is reported without it");
+        patiently(|| logs::tail(dir, stream, max)).unwrap_or_else(|e| {
+            tracing::warn!(?task, error = %e, "could not read a task's output");
+            unread.set(Some(e));
             Vec::new()
         })
     };
@@ -73,12 +75,37 @@ pub(crate) fn collect(
         (true, 0, 1..) => last_words(&read(Stream::Stdout, WORDS_MAX)),
         _ => String::new(),
     };
+    if let Some(e) = unread.take() {
+        add(
+            &mut report.detail,
+            &format!("its result may be missing: its output could not be read: {e}"),
+        );
+    }
     TaskOutcome {
         task,
         report,
         result,
         tail,
     }
+}
+
+/// Tries again what fails for want of a file or of memory, for ten minutes: a result is recorded once.
+fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
+    use rustix::io::Errno;
+    for _ in 0..3_000 {
+        match step() {
+            Err(e)
+                if matches!(
+                    Errno::from_io_error(&e),
+                    Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+                ) =>
+            {
+                std::thread::sleep(std::time::Duration::from_millis(200))
+            }
+            done => return done,
+        }
+    }
+    step()
 }
 
 fn lacks(metric: &str, last: &Last) -> String {

@@ -167,7 +167,10 @@ impl Cli {
     /// # Errors
     /// Help and version, and what is wrong with it, with the nearest right word.
     pub fn read(args: &[OsString]) -> Result<Self, clap::Error> {
-        Self::try_parse_from(args).map_err(|e| suggest(e, args))
+        crate::without_empty_variables(Self::command())
+            .try_get_matches_from(args)
+            .and_then(|found| clap::FromArgMatches::from_arg_matches(&found))
+            .map_err(|e| suggest(e, args))
     }
 }
 

@@ -183,19 +183,83 @@ pub fn leave_dev(before: Name) -> Result<(), ContextError> {
     })
 }
 
-/// Adds or replaces the context of a server that has started. `prismctl` goes on with the one that it uses, unless this one is new.
-/// Where another server of this machine has the name and answers, this one gets its port added to it. Answers the name, and whether this one
-/// is current now.
+/// Gives the contexts of one server its new pin and token, where they have the old ones.
 ///
 /// # Errors
 /// As [`save`].
-pub fn save_started(name: &Name, context: Context) -> Result<(PathBuf, Name, bool), ContextError> {
+pub fn renew(old: &Context, new: &Context) -> Result<(), ContextError> {
+    change(&path()?, |all| {
+        for context in all.contexts.values_mut().filter(|c| c.api == old.api) {
+            if context.pin == old.pin {
+                context.pin.clone_from(&new.pin);
+            }
+            if context.token == old.token {
+                context.token.clone_from(&new.token);
+            }
+        }
+        Ok(())
+    })
+}
+
+/// No context is current any more if the one that is has this token, and leads to a server of this machine that is off.
+///
+/// # Errors
+/// As [`save`].
+pub fn leave_server(token: &str) -> Result<(), ContextError> {
+    change(&path()?, |all| {
+        let is_it = |c: &Context| {
+            c.token.as_deref() == Some(token)
+                && on_loopback(&c.api).is_some()
+                && !answers_here(&c.api)
+        };
+        all.current
+            .take_if(|name| all.contexts.get(name).is_some_and(is_it));
+        Ok(())
+    })
+}
+
+fn on_loopback(api: &str) -> Option<std::net::SocketAddr> {
+    let address: std::net::SocketAddr = api.rsplit('/').next()?.parse().ok()?;
+    address.ip().is_loopback().then_some(address)
+}
+
+/// Whether a context leads to another server than the one that has started, which may still be used.
+fn is_anothers(known: &Context, started: &Context) -> bool {
+    let is_here = on_loopback(&known.api).is_some();
+    known.api != started.api
+        && known.token != started.token
+        && (!is_here || answers_here(&known.api))
+}
+
+/// Adds or renews the context of a server that has started: under its name, else the one that it had, else `local`. `prismctl` goes on with
+/// the one that it uses, unless this one is new. Where another server has the name, this one gets its port added to it. Answers the name, and
+/// whether this one is current now.
+///
+/// # Errors
+/// As [`save`].
+pub fn save_started(
+    given: Option<&Name>,
+    mut context: Context,
+) -> Result<(PathBuf, Name, bool), ContextError> {
     let path = path()?;
     let mut current = false;
-    let mut name = name.clone();
+    let mut name: Name = given
+        .map_or("local", Name::as_str)
+        .parse()
+        .map_err(|e| ContextError(format!("{e}")))?;
     change(&path, |all| {
+        let is_own = |known: &Context| known.token == context.token;
+        if given.is_none()
+            && !all.contexts.get(&name).is_some_and(is_own)
+            && let Some((before, _)) = all
+                .contexts
+                .iter()
+                .find(|(name, known)| is_own(known) && name.as_str() != DEV)
+        {
+            name = before.clone();
+        }
         let named = all.contexts.get(&name);
-        if named.is_some_and(|other| other.api != context.api && answers_here(&other.api)) {
+        if named.is_some_and(|other| is_anothers(other, &context)) {
             let port = context.api.rsplit(':').next().unwrap_or_default();
             if let Ok(other) = format!("{name}-{port}").parse() {
                 name = other;
@@ -203,18 +267,20 @@ pub fn save_started(name: &Name, context: Context) -> Result<(PathBuf, Name, boo
             all.contexts.insert(name.clone(), context);
             return Ok(());
         }
+        context.namespace = named
+            .filter(|known| is_own(known))
+            .and_then(|known| known.namespace.clone());
         let used = all.current.as_ref().and_then(|name| all.contexts.get(name));
-        // Also where the one in use led to this server, which has another name now.
-        let is_same = used.is_none_or(|used| used.api == context.api);
+
         // A throw-away node that was killed could not give way.
-        let is_gone = |used: &Context| !answers_here(&used.api);
+        let is_gone = |used: &Context| used.api == context.api || !answers_here(&used.api);
         let was_dev = all
             .current
             .as_ref()
             .is_some_and(|name| name.as_str() == DEV);
-        let is_same = is_same || was_dev && used.is_some_and(is_gone);
+        let is_free = used.is_none_or(|used| was_dev && is_gone(used));
         let is_new = all.contexts.insert(name.clone(), context).is_none();
-        if is_new || is_same {
+        if is_new || is_free {
             all.current = Some(name.clone());
         }
         current = all.current.as_ref() == Some(&name);
@@ -225,13 +291,9 @@ pub fn save_started(name: &Name, context: Context) -> Result<(PathBuf, Name, boo
 
 /// Whether something listens at an address of loopback.
 pub(crate) fn answers_here(api: &str) -> bool {
-    let address = api.rsplit('/').next().unwrap_or_default();
-    let address = address.parse::<std::net::SocketAddr>();
-    address.is_ok_and(|address| {
-        let patience = std::time::Duration::from_millis(300);
-        address.ip().is_loopback()
-            && std::net::TcpStream::connect_timeout(&address, patience).is_ok()
-    })
+    let patience = std::time::Duration::from_millis(300);
+    on_loopback(api)
+        .is_some_and(|address| std::net::TcpStream::connect_timeout(&address, patience).is_ok())
 }
 
 /// Reads the file; a missing one is empty.
@@ -301,6 +363,8 @@ pub fn change(
             path.display()
         ))
     };
+    // A link, as to a folder of dotfiles, stays one.
+    let path = &std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = path.parent().unwrap_or(Path::new("."));
     dirs::make_private(dir).map_err(io)?;
     let lock = path.with_extension("lock");

@@ -50,10 +50,11 @@ pub fn give_to_owner(made: &File, dir: &Path) {
 pub fn config() -> Option<PathBuf> {
     told("XDG_CONFIG_HOME").or_else(|| {
         let config = home(".config")?;
-        let own = rustix::process::geteuid();
         match config.exists() || is_writable(&config) {
             true => Some(config),
-            false => own_temporary(own.as_raw()).or_else(|| Some(volume()?.join("config"))),
+            false => own_beneath(&std::env::temp_dir())
+                .or_else(|| Some(volume()?.join("config")))
+                .or_else(|| own_beneath(Path::new(SHARED_MEMORY))),
         }
     })
 }
@@ -66,13 +67,17 @@ pub fn state() -> Option<PathBuf> {
         let own = rustix::process::geteuid();
         match own.is_root() {
             true if is_anothers(&state) => Some(PathBuf::from("/root").join(".local/state/prism")),
-            _ if !is_writable(&state) => own_temporary(own.as_raw()).or_else(volume),
+            _ if !is_writable(&state) => own_beneath(&std::env::temp_dir())
+                .or_else(volume)
+                .or_else(|| own_beneath(Path::new(SHARED_MEMORY))),
             _ => Some(state),
         }
     })
 }
 
 const OF_MACHINE: &str = "/var/lib/prism";
+/// What every container may write in.
+const SHARED_MEMORY: &str = "/dev/shm";
 
 /// The one place that may be written in a container whose root is read-only.
 fn volume() -> Option<PathBuf> {
@@ -112,8 +117,9 @@ pub fn is_writable(dir: &Path) -> bool {
 }
 
 /// A directory of this account among the temporary ones, unless another has taken its name.
-fn own_temporary(uid: u32) -> Option<PathBuf> {
-    let dir = std::env::temp_dir().join(format!("prism-{uid}"));
+fn own_beneath(temporary: &Path) -> Option<PathBuf> {
+    let uid = rustix::process::geteuid().as_raw();
+    let dir = temporary.join(format!("prism-{uid}"));
     let _ = std::fs::DirBuilder::new().mode(0o700).create(&dir);
     let meta = std::fs::symlink_metadata(&dir).ok()?;
     let is_ours = meta.is_dir() && meta.uid() == uid && meta.mode() & 0o022 == 0;
@@ -123,7 +129,9 @@ fn own_temporary(uid: u32) -> Option<PathBuf> {
 /// Whether what an account keeps will not be there for long, as its home cannot be written to.
 pub fn is_temporary(state: &Path) -> bool {
     let own = rustix::process::geteuid().as_raw();
-    state.starts_with(std::env::temp_dir().join(format!("prism-{own}")))
+    [std::env::temp_dir(), SHARED_MEMORY.into()]
+        .iter()
+        .any(|dir| state.starts_with(dir.join(format!("prism-{own}"))))
 }
 
 /// Whether the directory, or the nearest one above it that is there, belongs to another account than root.

@@ -39,6 +39,7 @@ use output::Out;
 use prism_types::Reason;
 use server::Server;
 use settings::Globals;
+pub use settings::without_empty_variables;
 use verb::job::JobCommand;
 use verb::run::Visit;
 use verb::sweep::SweepCommand;

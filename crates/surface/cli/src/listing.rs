@@ -140,7 +140,11 @@ pub async fn repeat(
     if !watch.watch {
         return out.print(&last);
     }
-    let clear = if out.terminal { "\x1b[H\x1b[2J" } else { "" };
+    let clear = if out.terminal && !crate::output::is_dumb() {
+        "\x1b[H\x1b[2J"
+    } else {
+        ""
+    };
     out.print(&format!("{clear}{last}"))?;
     loop {
         tokio::time::sleep(EVERY).await;
@@ -150,7 +154,12 @@ pub async fn repeat(
                 out.print(&format!("{clear}{text}"))?;
                 last = text;
             }
-            Err(e) if e.exit() == crate::exit::Exit::Unreachable => out.note(&e.to_string()),
+            Err(e)
+                if e.exit() == crate::exit::Exit::Unreachable
+                    || e.reason() == Some(prism_types::Reason::NotLeader) =>
+            {
+                out.note(&e.to_string())
+            }
             Err(e) => return Err(e),
         }
     }

@@ -208,6 +208,8 @@ impl From<ClientError> for Failure {
             .next("get another from an administrator, who makes it with `prismctl ca issue`"),
             ClientError::Address { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
                 .next("name it as in --api http://127.0.0.1:8008"),
+            ClientError::Tls { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
+                .next("give its pin, the root that `prismctl ca status` shows on the server: PRISM_PIN, or prismctl context add NAME --api https://HOST:PORT --pin PIN"),
             ClientError::Protocol { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
                 .next("see which address is used: prismctl context ls"),
         }

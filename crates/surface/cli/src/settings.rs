@@ -59,6 +59,14 @@ pub struct Globals {
     pub verbose: bool,
 }
 
+/// The same command, to which a variable that is empty is not set: CI services and Compose give unset values so.
+pub fn without_empty_variables(command: clap::Command) -> clap::Command {
+    command.mut_args(|arg| match arg.get_env().and_then(std::env::var_os) {
+        Some(value) if value.is_empty() => arg.env(None),
+        _ => arg,
+    })
+}
+
 /// A server to talk to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
@@ -102,7 +110,7 @@ impl Globals {
     /// When the contexts file is unreadable or has no context of that name.
     pub fn target(&self) -> Result<Option<Target>, Failure> {
         let token = std::env::var("PRISM_TOKEN").ok().filter(|t| !t.is_empty());
-        let all = context::path().and_then(|p| context::load(&p));
+        let all = context::path().map_or_else(|_| Ok(Contexts::default()), |p| context::load(&p));
         let all = match (all, &self.api) {
             (Ok(all), _) => all,
             // With an address of its own, the command needs no file.

@@ -65,6 +65,14 @@ pub enum ClientError {
         /// Why not.
         why: String,
     },
+    /// The server speaks TLS, and the client lacks what that needs.
+    #[error("the server at {address} speaks TLS: {why}")]
+    Tls {
+        /// As given.
+        address: String,
+        /// What is missing.
+        why: String,
+    },
     /// The answer is not what the API promises.
     #[error(
         "{address} answered something that is not the prism API ({why}); check the address of the context"
@@ -87,6 +95,7 @@ impl ClientError {
             | Self::NotTheServer { .. }
             | Self::NotTheClient { .. }
             | Self::Address { .. }
+            | Self::Tls { .. }
             | Self::Protocol { .. } => None,
         }
     }
@@ -99,6 +108,7 @@ impl ClientError {
             Self::NotTheServer { .. }
             | Self::NotTheClient { .. }
             | Self::Address { .. }
+            | Self::Tls { .. }
             | Self::Protocol { .. } => false,
         }
     }
@@ -110,7 +120,8 @@ impl ClientError {
             Self::Unreachable { .. }
             | Self::NotTheServer { .. }
             | Self::NotTheClient { .. }
-            | Self::Address { .. } => Outcome::NotApplied,
+            | Self::Address { .. }
+            | Self::Tls { .. } => Outcome::NotApplied,
             Self::Lost { .. } | Self::Protocol { .. } => Outcome::Unknown,
         }
     }

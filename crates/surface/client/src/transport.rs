@@ -206,7 +206,10 @@ impl Client {
         let tls = match uri.scheme_str() {
             Some("http") => None,
             Some("https") => {
-                let config = security.config().map_err(|why| wrong(&why))?;
+                let config = security.config().map_err(|why| ClientError::Tls {
+                    address: base.to_string(),
+                    why,
+                })?;
                 Some(Arc::new(config))
             }
             _ => return Err(wrong("it begins with neither http:// nor https://")),
@@ -412,6 +415,13 @@ impl Client {
                     && body.outcome != Outcome::Applied;
                 let body = Box::new(body);
                 (ClientError::Api { status, body }, again)
+            }
+            Err(_) if body.starts_with(b"this port speaks TLS") => {
+                let (address, why) = (
+                    self.inner.base.clone(),
+                    "its address begins with https://".to_owned(),
+                );
+                (ClientError::Tls { address, why }, false)
             }
             Err(_) => (
                 self.protocol(format!("status {status} without an error body")),

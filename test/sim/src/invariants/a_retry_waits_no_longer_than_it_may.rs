@@ -11,6 +11,11 @@ pub fn holds(state: &State, now: TimeMs) -> Held {
         let backoff = job.spec().backoff;
         // In the simulation every job spreads its waits by a fifth at most.
         let longest = backoff.max.0 + backoff.max.0 / 5;
+        let longest = if job.spec().single_instance {
+            longest.max(prism_types::LEASE_WAIT.0)
+        } else {
+            longest
+        };
         for (index, cell) in job.cells(0) {
             if let Some(due) = cell.due()
                 && due.since(now).0 > longest

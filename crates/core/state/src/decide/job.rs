@@ -159,7 +159,7 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
     }
     let named = state.job_in(&spec.namespace, spec.name.as_str());
     if spec.sweep().is_some() && named.is_some_and(|named| named.id() != job.job.id()) {
-        job.sweep_mut().reopened = now;
+        job.sweep_mut().reopened = now.max(state.latest_id_time());
     }
     let message = choose_anew(job, again).unwrap_or_default();
     if job.job.finish() != Finish::No {

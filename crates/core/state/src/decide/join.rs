@@ -18,7 +18,7 @@ const USES_MAX: u32 = 10_000;
 const LIFE_MAX: Millis = Millis(30 * 24 * 3_600_000);
 /// Most ranges of addresses, and most labels, of one.
 const RANGES_MAX: usize = 64;
-const LABELS_MAX: usize = 64;
+pub(super) const LABELS_MAX: usize = 64;
 /// Most that are kept out.
 const DENIED_MAX: usize = 100_000;
 /// Longest address of a server, in bytes.
@@ -93,6 +93,14 @@ pub(super) fn found(
     if let Some(known) = d.state.members.get(&founder.id)
         && known.key == founder.key
     {
+        let is_taken = d.state.index.member_by_name.contains_key(&founder.name);
+        if !is_taken {
+            let name = founder.name.clone();
+            d.changes.push(Change::Member(MemberRecord {
+                name,
+                ..known.clone()
+            }));
+        }
         place(d, founder.id, address)?;
         return Ok(Reply::Ok);
     }
@@ -123,12 +131,17 @@ fn place(d: &mut Draft<'_>, id: NodeId, address: &str) -> Result<(), Rejection> 
         return Ok(());
     }
     let taken = |s: &&ServerRecord| s.id != id && !s.gone && s.address == address;
-    if let Some(other) = d.state.servers.values().find(taken) {
+    // Servers that move may swap their addresses, and say so one after the other.
+    if let (None, Some(other)) = (known, d.state.servers.values().find(taken)) {
+        let other = d
+            .state
+            .members
+            .get(&other.id)
+            .map_or(other.id.to_string(), |m| m.name.to_string());
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
-                "server {} is at {address}; say where this one is with --advertise",
-                other.id
+                "server {other} is at {address}; say where this one is with --advertise, or if it takes that one's place: prismctl peer rm {other}"
             ),
         ));
     }
@@ -186,14 +199,9 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
         }
     }
     let taken = d.state.index.member_by_name.get(&join.name);
-    if let Some(other) = taken.filter(|other| **other != join.node) {
-        return Err(Rejection::new(
-            Reason::Conflict,
-            format!(
-                "the name {} belongs to node {other}; start this one with another --name, or remove the other with prismctl node rm",
-                join.name
-            ),
-        ));
+    let other = taken.filter(|other| **other != join.node);
+    if let Some(other) = other.and_then(|id| d.state.members.get(id)) {
+        super::forget::give_way(d, other)?;
     }
     if token.uses == 0 {
         return Err(Rejection::new(
@@ -316,6 +324,14 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
     d.event("member.removed", Subject::Node(id), None, message);
     d.changes.push(Change::MemberRemoved(id));
     if member.role == MemberRole::Server {
+        // One with work is forgotten when its lease is over and that was given to others.
+        if d.state
+            .nodes
+            .get(&id)
+            .is_some_and(|node| node.tasks == 0 && node.sandboxes.is_empty())
+        {
+            super::node::remove(d, id)?;
+        }
         // What it has signed stays good: others hold that. Itself it is known to have gone.
         return Ok(Reply::Ok);
     }

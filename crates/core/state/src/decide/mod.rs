@@ -5,16 +5,19 @@
 
 mod assign;
 mod best_of;
+mod clock;
 mod draft;
 mod drain;
 mod extend;
 mod finish;
 mod finish_sweep;
+mod forget;
 mod gossip;
 mod group;
 mod job;
 mod job_draft;
 mod join;
+mod labels;
 mod namespace;
 mod node;
 mod objective;
@@ -87,7 +90,13 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::Init { cluster } => node::init(d, *cluster),
         Command::RegisterNode(r) => node::register(d, r),
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),
-        Command::TakeOver => Ok(single::take_over(d)),
+        Command::TakeOver => {
+            clock::bound_waits(d);
+            Ok(single::take_over(d))
+        }
+        Command::StepClock { by } => Ok(clock::step(d, *by)),
+        Command::LabelNode { id, set, remove } => labels::change(d, *id, set, remove),
+        Command::ForgetGone { after } => forget::long_gone(d, *after),
         Command::Cordon { id, on } => node::cordon(d, *id, *on),
         Command::Drain { id, limit } => drain::begin(d, *id, *limit),
         Command::RemoveNode { id } => node::remove(d, *id),

@@ -27,9 +27,19 @@ pub(super) fn init(d: &mut Draft<'_>, cluster: Id) -> Result<Reply, Rejection> {
     }
 }
 
-pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rejection> {
+/// The node of a server that was taken out gives its name up.
+fn claim_name(d: &mut Draft<'_>, r: &Registration) -> Result<(), Rejection> {
     let taken = d.state.index.node_by_name.get(&r.name);
-    if let Some(other) = taken.filter(|other| **other != r.id) {
+    let taken = taken.filter(|other| **other != r.id);
+    if d.state.server(r.id).is_some_and(|server| server.gone) {
+        return Err(Rejection::new(
+            Reason::Forbidden,
+            format!("server {} was taken out of the cluster", r.name),
+        ));
+    }
+    if let Some(other) = taken.filter(|id| d.state.server(**id).is_some_and(|server| server.gone)) {
+        remove(d, *other)?;
+    } else if let Some(other) = taken {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
@@ -38,6 +48,18 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
             ),
         ));
     }
+    Ok(())
+}
+
+pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rejection> {
+    claim_name(d, r)?;
+    let mut labels = r.labels.clone();
+    labels.extend(
+        d.state
+            .member(r.id)
+            .map(|m| m.labels.clone())
+            .unwrap_or_default(),
+    );
     let old = d.state.nodes.get(&r.id);
     let no = match old {
         Some(node) => node.record.no,
@@ -52,7 +74,7 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
         id: r.id,
         no,
         name: r.name.clone(),
-        labels: r.labels.clone(),
+        labels,
         capacity: r.capacity,
         allow_plain: r.allow_plain,
         facts: r.facts.clone(),

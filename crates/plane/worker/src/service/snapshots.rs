@@ -50,6 +50,11 @@ pub(super) fn take(
     name: Option<Name>,
 ) -> Result<Snapshot, NodeError> {
     let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
+    if shared.config.sandboxes_in_memory {
+        return Err(rejection(prism_runtime::RuntimeError::Unsupported(
+            launch::IN_MEMORY.to_owned(),
+        )));
+    }
     let mut entropy = [0u8; 16];
     let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
     filled.map_err(|e| disk_error("draw an id", &e.into()))?;

@@ -105,6 +105,9 @@ fn prepare_sandbox(
 ) -> Result<Launch, String> {
     let config = &shared.config;
     let is_new = shared.table.phase(id) != Some(Phase::Stopped);
+    if config.sandboxes_in_memory && (!is_new || spec.snapshot.is_some()) {
+        return Err(launch::IN_MEMORY.to_owned());
+    }
     if is_new && shared.table.len() >= config.sandboxes_max {
         return Err(format!(
             "this node holds {} sandboxes, as many as it may; delete some",

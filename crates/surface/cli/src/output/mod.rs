@@ -57,8 +57,7 @@ impl Out {
         Self {
             format,
             terminal,
-            live: std::io::stderr().is_terminal()
-                && std::env::var_os("TERM").is_none_or(|t| t != "dumb"),
+            live: std::io::stderr().is_terminal() && !is_dumb(),
             verbose,
             width: terminal.then(columns),
             colour: terminal && colours(),
@@ -179,10 +178,14 @@ impl Out {
     }
 }
 
+/// Whether the terminal knows no control sequences, as inside an editor.
+pub fn is_dumb() -> bool {
+    std::env::var_os("TERM").is_some_and(|t| t == "dumb")
+}
+
 /// Whether the person wants colours, as far as the environment tells.
 pub fn colours() -> bool {
-    std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty())
-        && std::env::var_os("TERM").is_none_or(|t| t != "dumb")
+    std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty()) && !is_dumb()
 }
 
 /// Whether the terminal shows more than ASCII: no locale says that it does not.

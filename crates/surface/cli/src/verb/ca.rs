@@ -95,7 +95,11 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
             };
             let answer = server.ask(Ask::new(Op::CaRotate).json(&body)).await?;
             status(&answer, out)?;
-            let by_vault = typed::<CaView>(&answer)?.issuer.is_some();
+            let ca: CaView = typed(&answer)?;
+            let by_vault = ca.issuer.is_some();
+            if let Some(rotation) = ca.rotation.filter(|_| !by_vault) {
+                super::repin::follow(&rotation, server, out).await;
+            }
             out.note(match (finish, by_vault) {
                 (true, _) => "the change of the root is over",
                 (false, false) => {

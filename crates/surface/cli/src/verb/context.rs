@@ -33,6 +33,11 @@ pub enum ContextCommand {
         /// Which
         name: Name,
     },
+    /// Forget one; its token stays good
+    Rm {
+        /// Which
+        name: Name,
+    },
     /// Add or replace one; its address comes from --api, its token from PRISM_TOKEN or from standard input
     Add {
         /// What to call it
@@ -89,6 +94,17 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &Out) -> Done {
             let path = context::path().map_err(usage)?;
             context::change(&path, |all| make_current(all, &name)).map_err(usage)?;
             out.note(&format!("the current context is {name}"));
+        }
+        ContextCommand::Rm { name } => {
+            let remove = |all: &mut Contexts| {
+                all.current.take_if(|current| *current == name);
+                all.contexts
+                    .remove(&name)
+                    .map(drop)
+                    .ok_or_else(|| ContextError::new(format!("there is no context {name}")))
+            };
+            context::change(&context::path().map_err(usage)?, remove).map_err(usage)?;
+            out.note(&format!("context {name} is forgotten"));
         }
         ContextCommand::Add {
             name,

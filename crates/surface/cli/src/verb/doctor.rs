@@ -47,6 +47,25 @@ fn server_data() -> Option<PathBuf> {
     told.or_else(|| dirs::of_servers(false).ok())
 }
 
+/// Whether sandboxes can have their files in a directory; also where the look failed before it came to that, as on a full disk.
+fn on_disk(dir: &Path) -> Option<Capability> {
+    let all = prism_sandbox::probe(dir);
+    let own = all.iter().find(|c| c.name == ON_DISK).cloned();
+    own.or_else(|| {
+        let failed = all
+            .into_iter()
+            .find(|c| c.name == "supervisor" && !c.works)?;
+        Some(Capability {
+            name: ON_DISK.to_owned(),
+            lost: format!(
+                "{}; a server runs nothing until it can write in its data directory",
+                failed.found
+            ),
+            ..failed
+        })
+    })
+}
+
 /// What works with data in a directory, and on disk also where a server has it.
 fn look(dir: &Path) -> Vec<Capability> {
     let mut all = prism_sandbox::probe(dir);
@@ -61,9 +80,7 @@ fn look(dir: &Path) -> Vec<Capability> {
             .ancestors()
             .find(|dir| dir.exists())
             .unwrap_or(server);
-        let there = prism_sandbox::probe(nearest)
-            .into_iter()
-            .find(|c| c.name == ON_DISK);
+        let there = on_disk(nearest);
         let at = all.iter().position(|c| c.name == ON_DISK);
         match (there, at) {
             (Some(there), Some(at)) if there.works && !all[at].works => {
@@ -234,22 +251,50 @@ pub async fn lacks_here(client: &Client) -> Vec<String> {
     here.flat_map(|facts| facts.sandbox).collect()
 }
 
-/// What a server lacks and this shell does not.
+/// What a server or worker of this machine lacks and this shell does not.
 fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability> {
-    let each = contexts.iter().flat_map(|c| {
-        c.lacks
+    let mut lacks = Vec::new();
+    let mut add =
+        |role: &str, found: String, name: &str, lost: &str| {
+            if !all.iter().any(|c| c.name == name && !c.works) {
+                lacks.push(Capability {
+name: format!("{role}-{name}"),
+works: false,
+found,
+lost: format!("{lost}; what is mended holds from a restart of the {role} while nothing runs"),
+required: name == "sandbox",
+});
+            }
+        };
+    for context in contexts {
+        for (name, lost) in context
+            .lacks
             .iter()
-            .filter_map(move |lack| Some((c, lack.split_once(": ")?)))
-    });
-    let new = each.filter(|(_, (name, _))| !all.iter().any(|c| c.name == *name && !c.works));
-    new.map(|(context, (name, lost))| Capability {
-        name: format!("server-{name}"),
-        works: false,
-        found: format!("at the server of the context {}", context.name),
-        lost: lost.to_owned(),
-        required: name == "sandbox",
-    })
-    .collect()
+            .filter_map(|lack| lack.split_once(": "))
+        {
+            add(
+                "server",
+                format!("at the server of the context {}", context.name),
+                name,
+                lost,
+            );
+        }
+    }
+    for data in server_data()
+        .into_iter()
+        .flat_map(|data| [data.join("worker"), data])
+    {
+        let found = prism_node::worker_capabilities(&data).unwrap_or_default();
+        for c in found.iter().filter(|c| !c.works) {
+            add(
+                "worker",
+                format!("at the worker of {}", data.display()),
+                &c.name,
+                &format!("{}; {}", c.found, c.lost),
+            );
+        }
+    }
+    lacks
 }
 
 fn status(c: &Capability) -> &'static str {

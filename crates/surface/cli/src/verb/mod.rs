@@ -17,6 +17,7 @@ pub mod node;
 pub mod peer;
 pub mod peer_key;
 pub mod recover;
+mod repin;
 pub mod run;
 pub mod sandbox;
 pub mod server;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use prism_api::{DrainBody, DrainView, NodeReadings, NodeView, Op};
+use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op};
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
@@ -27,6 +27,7 @@ Examples:
   prismctl node drain n2 --deadline 10m
                                  # empty it: what still runs after 10 minutes
                                  # is run elsewhere; waits until it is empty
+  prismctl node label n2 zone=b old-
   prismctl node rm n2            # when nothing runs there any more")]
 pub enum NodeCommand {
     /// List the nodes
@@ -64,11 +65,27 @@ node is empty; Ctrl-C ends the waiting only. Undo: prismctl node uncordon NODE")
         /// Name or id
         node: String,
     },
+    /// Change the labels of a node; they count above those that it gives itself
+    Label {
+        /// Name or id
+        node: String,
+        /// KEY=VALUE sets one, KEY- takes one away
+        #[arg(required = true, value_name = "LABEL", value_delimiter = ',', value_parser = label)]
+        labels: Vec<(String, Option<String>)>,
+    },
     /// Forget a node that has no work; one that has joined is kept out from then on
     Rm {
         /// Name or id
         node: String,
     },
+}
+
+fn label(text: &str) -> Result<(String, Option<String>), &'static str> {
+    match (text.split_once('='), text.strip_suffix('-')) {
+        (Some((key, value)), _) => Ok((key.trim().to_owned(), Some(value.trim().to_owned()))),
+        (None, Some(key)) => Ok((key.to_owned(), None)),
+        (None, None) => Err("expected KEY=VALUE, or KEY- to take it away"),
+    }
 }
 
 impl NodeCommand {
@@ -79,6 +96,7 @@ impl NodeCommand {
             Self::Info { node } => (Some(node.clone()), false),
             Self::Drain { node, .. }
             | Self::Cordon { node }
+            | Self::Label { node, .. }
             | Self::Uncordon { node }
             | Self::Rm { node } => (Some(node.clone()), true),
         }
@@ -118,6 +136,23 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
             let answer = server.ask(Ask::new(Op::NodeUncordon).at(&*node)).await?;
             changed(&answer, out)?;
             out.note(&format!("node {node} takes new work"));
+        }
+        NodeCommand::Label { node, labels } => {
+            let mut body = LabelsBody {
+                set: None,
+                remove: None,
+            };
+            for (key, value) in labels {
+                match value {
+                    Some(value) => drop(body.set.get_or_insert_default().insert(key, value)),
+                    None => body.remove.get_or_insert_default().push(key),
+                }
+            }
+            let answer = server
+                .ask(Ask::new(Op::NodeLabel).at(&*node).json(&body))
+                .await?;
+            changed(&answer, out)?;
+            out.note(&format!("node {node} has its new labels"));
         }
         NodeCommand::Rm { node } => {
             note_kept_on(&node, server, out).await;

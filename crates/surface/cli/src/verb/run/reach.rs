@@ -50,6 +50,9 @@ pub async fn reachable(
         // It is there; what it thinks of the run, it says when it is asked for that.
         return Server::new(&target, globals.patience(), out).map(Some);
     }
+    if let ClientError::Tls { .. } | ClientError::NotTheServer { .. } = error {
+        return Err(error.into());
+    }
     Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
 }
 
@@ -92,6 +95,6 @@ fn instead(error: &ClientError) -> Option<&'static str> {
         ClientError::Protocol { .. }
         | ClientError::Lost { .. }
         | ClientError::NotTheClient { .. } => Some(", and another program has its port"),
-        ClientError::Address { .. } => None,
+        ClientError::Address { .. } | ClientError::Tls { .. } => None,
     }
 }

@@ -1,0 +1,114 @@
+//! The time of day moves. Deadlines are stored as times of day, so they move with it; what has happened keeps the time that it was given.
+
+use prism_types::{Millis, Reason, TimeMs};
+
+use super::draft::Draft;
+use crate::{
+    Change, Drain, JoinTokenRecord, NodeRecord, Phase, Reply, SandboxRecord, Subject, TokenRecord,
+};
+
+pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
+    let (state, now) = (d.state, d.now);
+    let moved = |at: TimeMs| at.stepped(by);
+    move_retries(d, |at, _| moved(at));
+    for known in state
+        .jobs
+        .values()
+        .filter(|job| !job.record.state.is_final())
+    {
+        // A budget counts from the start; and nothing is to end before it began.
+        let latest = known.record.started.unwrap_or(known.record.created);
+        if (known.deadline().is_some() || latest > now)
+            && let Some(job) = d.job(known.id())
+        {
+            let record = job.record_mut();
+            record.created = moved(record.created);
+            record.started = record.started.map(moved);
+        }
+    }
+    for sandbox in state
+        .sandboxes
+        .values()
+        .filter(|s| s.due().is_some() || s.expires.is_some())
+    {
+        d.changes.push(Change::Sandbox(SandboxRecord {
+            created: moved(sandbox.created),
+            started: sandbox.started.map(moved),
+            finished: sandbox.finished.map(moved),
+            expires: sandbox.expires.map(moved),
+            ..sandbox.clone()
+        }));
+    }
+    for node in state.nodes.values() {
+        if let Some(drain) = node
+            .record
+            .drain
+            .filter(|drain| drain.phase == Phase::Waiting)
+        {
+            let deadline = drain.deadline.map(moved);
+            d.put_node(NodeRecord {
+                drain: Some(Drain { deadline, ..drain }),
+                ..(*node.record).clone()
+            });
+        }
+    }
+    if by < 0 {
+        shorten_tokens(d, by);
+    }
+    let way = if by < 0 { "back" } else { "forward" };
+    let far = Millis((by.unsigned_abs() + 500) / 1_000 * 1_000);
+    let message = format!(
+        "the time of day went {way} by {far}; what has a time limit keeps what was left of it"
+    );
+    d.event("cluster.clock_stepped", Subject::Cluster, None, message);
+    Reply::Ok
+}
+
+/// Tokens end by the time of day, also during a sleep. Those that a clock made which was ahead would live longer than was asked for.
+fn shorten_tokens(d: &mut Draft<'_>, by: i64) {
+    let (state, now) = (d.state, d.now);
+    for token in state.tokens.values().filter(|token| token.created > now) {
+        d.changes.push(Change::Token(TokenRecord {
+            created: token.created.stepped(by),
+            expires: token.expires.map(|at| at.stepped(by)),
+            ..token.clone()
+        }));
+    }
+    for token in state
+        .join_tokens
+        .values()
+        .filter(|token| token.created > now)
+    {
+        d.changes.push(Change::JoinToken(JoinTokenRecord {
+            created: token.created.stepped(by),
+            expires: token.expires.stepped(by),
+            ..token.clone()
+        }));
+    }
+}
+
+/// A new leader's clock may be behind that of the last: no retry waits longer for that than its job allows.
+pub(super) fn bound_waits(d: &mut Draft<'_>) {
+    let now = d.now;
+    move_retries(d, |at, longest| at.min(now.after(longest)));
+}
+
+/// `to` is given the due time, and the longest wait of the task's job.
+fn move_retries(d: &mut Draft<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs) {
+    let state = d.state;
+    for (at, id, index) in &state.index.due {
+        let Some(known) = state.jobs.get(id) else {
+            continue;
+        };
+        let due = to(*at, crate::backoff::longest(&known.spec.backoff));
+        if due != *at
+            && let Some(job) = d.job(*id)
+            && let Some(cell) = job.cell(*index)
+        {
+            job.set(
+                *index,
+                cell.retrying(cell.reason.unwrap_or(Reason::Lost), due),
+            );
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Machines that do not come back: forgotten after a while, or when another comes under their name. They are not put on the list of
+//! those who are kept out, which would grow for ever; without a record they get neither a session nor a certificate.
+
+use prism_types::{LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
+
+use super::draft::Draft;
+use super::node;
+use crate::{Change, MemberRecord, MemberRole, Reply, SandboxRecord, State, Subject};
+
+/// How long the node of a server that was taken out with work on it is still listed.
+const OF_REMOVED_SERVER: Millis = Millis(600_000);
+/// Most that one command forgets.
+const AT_ONCE: usize = 500;
+
+impl State {
+    /// Workers that are away for longer than `after`, and nodes of servers that were taken out; not those with the files of a stopped sandbox.
+    pub fn long_gone(&self, after: Option<Millis>, now: TimeMs) -> impl Iterator<Item = NodeId> {
+        let workers = self.members().filter(|m| m.role == MemberRole::Worker);
+        let workers = workers.filter_map(move |m| Some((m.id, after?)));
+        let servers = self.gone_servers().map(|s| (s.id, OF_REMOVED_SERVER));
+        workers.chain(servers).filter_map(move |(id, limit)| {
+            let is_due = self.away_since(id)?.after(limit) <= now;
+            (is_due && !self.has_parked(id)).then_some(id)
+        })
+    }
+
+    fn away_since(&self, id: NodeId) -> Option<TimeMs> {
+        match self.nodes.get(&id) {
+            Some(node) => (node.record.state == NodeState::Offline).then_some(node.record.since),
+            // It has joined, and never come for work.
+            None => Some(self.members.get(&id)?.joined.after(LEASE)),
+        }
+    }
+
+    /// Whether a node has the files of a sandbox that is to be started again.
+    pub fn has_parked(&self, id: NodeId) -> bool {
+        let mut kept = self.sandboxes_kept(id).filter_map(|id| self.sandbox(id));
+        kept.any(SandboxRecord::is_parked)
+    }
+}
+
+pub(super) fn long_gone(d: &mut Draft<'_>, after: Option<Millis>) -> Result<Reply, Rejection> {
+    let state = d.state;
+    for id in state.long_gone(after, d.now).take(AT_ONCE) {
+        forget(d, id, "it was away for too long")?;
+    }
+    Ok(Reply::Ok)
+}
+
+/// Frees the name of a worker that is away for a machine that joins, or says what does.
+pub(super) fn give_way(d: &mut Draft<'_>, other: &MemberRecord) -> Result<(), Rejection> {
+    let MemberRecord { id, name, .. } = other;
+    let is_away = d.state.away_since(*id).is_some_and(|at| at <= d.now);
+    let way = match other.role {
+        MemberRole::Server => {
+            format!("if this one takes that server's place: prismctl peer rm {name}")
+        }
+        MemberRole::Worker if !is_away => "again when that one is OFFLINE".to_owned(),
+        MemberRole::Worker if d.state.has_parked(*id) => {
+            format!("give up the stopped sandboxes on that one: prismctl node rm {name}")
+        }
+        MemberRole::Worker => return forget(d, *id, "another machine has joined under its name"),
+    };
+    let why = format!(
+        "the name {name} belongs to node {id}; start this one with another --name, or {way}"
+    );
+    Err(Rejection::new(Reason::Conflict, why))
+}
+
+fn forget(d: &mut Draft<'_>, id: NodeId, why: &str) -> Result<(), Rejection> {
+    if d.state.nodes.contains_key(&id) {
+        node::remove(d, id)?;
+    }
+    if let Some(member) = d.state.members.get(&id) {
+        let message = format!("worker {} is forgotten: {why}", member.name);
+        d.event("member.removed", Subject::Node(id), None, message);
+        d.changes.push(Change::MemberRemoved(id));
+    }
+    Ok(())
+}

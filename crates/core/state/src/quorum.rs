@@ -1,0 +1,137 @@
+//! The rules by which servers come, go and hand over. The state says who should be a server, the store's configuration who is; the leader
+//! makes them agree one step at a time. Used by the daemon and by the simulated year.
+
+use crate::ServerRecord;
+
+/// A server of the store's configuration, as the leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replica {
+    /// Its number there.
+    pub number: u64,
+    /// Where the configuration has it.
+    pub address: String,
+    /// Whether it votes.
+    pub voter: bool,
+    /// Whether it was heard of just now; the leader itself was.
+    pub is_there: bool,
+    /// Whether it lacks few entries at most.
+    pub is_caught_up: bool,
+}
+
+/// A change of the configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// It is elsewhere.
+    Readdress(u64, String),
+    /// It learns from now on.
+    Add(u64, String),
+    /// It votes from now on.
+    Promote(u64),
+    /// It goes. A leader takes itself out too: its successor might need its vote for that, after it was switched off.
+    Remove(u64),
+}
+
+/// The next step from what is to what should be.
+pub fn next_step(wanted: &[ServerRecord], replicas: &[Replica], leader: u64) -> Option<Step> {
+    for want in wanted {
+        let Some(is) = replicas.iter().find(|r| r.number == want.number) else {
+            return Some(Step::Add(want.number, want.address.clone()));
+        };
+        if is.address != want.address {
+            return Some(Step::Readdress(want.number, want.address.clone()));
+        }
+        // One that is not there now must not be needed for a majority.
+        if !is.voter && is.is_there && is.is_caught_up {
+            return Some(Step::Promote(want.number));
+        }
+    }
+    let gone = replicas
+        .iter()
+        .filter(|r| wanted.iter().all(|w| w.number != r.number));
+    let first = gone.min_by_key(|r| (r.is_there, r.number == leader))?;
+    // Who was there when the removal was asked for may have gone since.
+    lacks_majority(replicas, first.number)
+        .is_none()
+        .then_some(Step::Remove(first.number))
+}
+
+/// How many voters are there without this server, and of how many, if that is no majority.
+pub fn lacks_majority(replicas: &[Replica], without: u64) -> Option<(usize, usize)> {
+    let stay = replicas.iter().filter(|r| r.voter && r.number != without);
+    let (there, voters) = (stay.clone().filter(|r| r.is_there).count(), stay.count());
+    (there <= voters / 2).then_some((there, voters))
+}
+
+/// To whom a leader without room on its disk hands over.
+pub fn successor(replicas: &[Replica], leader: u64, has_room: impl Fn(u64) -> bool) -> Option<u64> {
+    let able = replicas
+        .iter()
+        .filter(|r| r.voter && r.is_there && r.is_caught_up);
+    able.map(|r| r.number)
+        .find(|number| *number != leader && has_room(*number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wanted(numbers: &[u64]) -> Vec<ServerRecord> {
+        let record = |number: &u64| ServerRecord {
+            id: prism_types::NodeId::new(1, u128::from(*number)),
+            number: *number,
+            address: format!("at-{number}"),
+            gone: false,
+        };
+        numbers.iter().map(record).collect()
+    }
+
+    /// A letter each: `v` votes, `a` votes and is away, `l` learns and has caught up, `b` is behind, `s` learns and is silent.
+    fn replicas(kinds: &str) -> Vec<Replica> {
+        let replica = |(number, kind)| Replica {
+            number,
+            address: format!("at-{number}"),
+            voter: matches!(kind, 'v' | 'a'),
+            is_there: !matches!(kind, 'a' | 's'),
+            is_caught_up: kind != 'b',
+        };
+        (1..).zip(kinds.chars()).map(replica).collect()
+    }
+
+    #[test]
+    fn servers_come_and_go_one_step_at_a_time() {
+        for (want, are, step) in [
+            (&[1][..], "v", None),
+            (&[1, 2], "v", Some(Step::Add(2, "at-2".into()))),
+            (&[1, 2], "vb", None),
+            (&[1, 2], "vs", None),
+            (&[1, 2], "vl", Some(Step::Promote(2))),
+            (&[2], "vv", Some(Step::Remove(1))),
+            (&[2], "vs", None),
+            (&[3], "vvv", Some(Step::Remove(2))),
+            (&[1], "vva", Some(Step::Remove(3))),
+            (&[1, 3], "vva", None),
+        ] {
+            assert_eq!(
+                next_step(&wanted(want), &replicas(are), 1),
+                step,
+                "{want:?} {are}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_server_that_moved_is_followed() {
+        let mut moved = wanted(&[1, 2]);
+        moved[1].address = "elsewhere".into();
+        assert_eq!(
+            next_step(&moved, &replicas("vv"), 1),
+            Some(Step::Readdress(2, "elsewhere".into()))
+        );
+    }
+
+    #[test]
+    fn the_lead_goes_to_a_voter_with_room_or_stays() {
+        assert_eq!(successor(&replicas("valvv"), 1, |n| n != 4), Some(5));
+        assert_eq!(successor(&replicas("vvv"), 1, |_| false), None);
+    }
+}

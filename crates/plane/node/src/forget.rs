@@ -1,0 +1,26 @@
+//! Has machines forgotten that are long gone, while this server leads.
+
+use std::time::Duration;
+
+use prism_control::Seats;
+use prism_state::Command;
+use prism_types::Millis;
+use tokio_util::sync::CancellationToken;
+
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Until it is told to stop.
+pub(crate) async fn long_gone(seats: Seats, after: Option<Duration>, stop: CancellationToken) {
+    let after = after.map(|time| Millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
+    let look = async || {
+        tokio::time::sleep(LOOK).await;
+        let Some(control) = seats.here() else { return };
+        let any = control.read(|s| s.long_gone(after, control.now()).next().is_some());
+        if any.await
+            && let Err(why) = control.propose(Command::ForgetGone { after }, None).await
+        {
+            tracing::warn!(%why, "machines that are long gone are not forgotten yet");
+        }
+    };
+    while stop.run_until_cancelled(look()).await.is_some() {}
+}

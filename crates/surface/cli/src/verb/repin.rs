@@ -1,0 +1,54 @@
+//! Whoever changes the root goes on with the new one: its pin came over a connection that the old one stood behind.
+
+use std::time::Duration;
+
+use prism_api::RotationView;
+
+use crate::context;
+use crate::output::Out;
+use crate::server::Server;
+
+/// How long a server may take to show the new root, and how often it is tried.
+const PATIENCE: Duration = Duration::from_secs(10);
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Gives the new pin to every context that has the old one, once this server shows it.
+pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) {
+    let (mut target, new) = (server.target().clone(), &rotation.root);
+    let old = prism_client::pin(&rotation.old_root).ok();
+    let is_old = |pin: &Option<String>| {
+        pin.as_ref()
+            .is_some_and(|pin| prism_client::pin(pin).ok() == old)
+    };
+    // A file of authorities may be of the cluster's root or of anybody's: that is found by trying.
+    let by_file = target.trusted.pin.is_none() && target.trusted.ca.is_some();
+    if !by_file && !is_old(&target.trusted.pin) {
+        return;
+    }
+    target.trusted.pin = Some(new.clone());
+    let Ok(renewed) = Server::new(&target, PATIENCE, out) else {
+        return;
+    };
+    let shown = async {
+        while renewed.client().health().await.is_err() {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    if tokio::time::timeout(PATIENCE, shown).await.is_err() && by_file {
+        return;
+    }
+    let repin = |all: &mut context::Contexts| {
+        for (name, context) in &mut all.contexts {
+            if is_old(&context.pin) || target.context.as_ref() == Some(name) {
+                (context.pin, context.ca) = (Some(new.clone()), None);
+            }
+        }
+        Ok(())
+    };
+    match context::path().and_then(|path| context::change(&path, repin)) {
+        Ok(()) => out.note(&format!(
+            "your contexts have the new pin; other people's, and PRISM_PIN, need it too: {new}"
+        )),
+        Err(why) => out.note(&format!("{why}; go on with PRISM_PIN={new}")),
+    }
+}

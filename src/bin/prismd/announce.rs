@@ -1,0 +1,101 @@
+//! Tells people, systemd and `prismctl` that a server is ready and how to reach it, and keeps its context true while it runs.
+
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use prism_cli::context::{self, Context, ContextError};
+use prism_node::{Credentials, Node};
+use prism_types::Name;
+use tokio::sync::watch;
+
+use crate::caveats::caveats;
+use crate::notify;
+use crate::settings::{Mode, Settings};
+
+/// The API's address, as those who use it from here write it.
+fn reached(node: &Node) -> String {
+    let (ip, port) = (node.api.ip(), node.api.port());
+    let scheme = if node.tls { "https" } else { "http" };
+    let here = match ip {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    format!("{scheme}://{}", SocketAddr::new(here, port))
+}
+
+fn context_of(api: &str, credentials: &Credentials) -> Context {
+    Context {
+        api: api.to_owned(),
+        token: Some(credentials.token.clone()),
+        pin: credentials
+            .pin
+            .map(|pin| pin.0.iter().map(|b| format!("{b:02x}")).collect()),
+        ..Context::default()
+    }
+}
+
+/// Answers which context `prismctl` used before, if it is to go on with that when a throw-away node ends. Only that one needs its context.
+pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Name>, ContextError> {
+    node.ready().await;
+    let api = reached(node);
+    let mut credentials = node.credentials.clone();
+    let own = context_of(&api, &credentials.borrow_and_update());
+    let (saved, before) = match settings.mode {
+        Mode::Dev => {
+            let (path, name, before) = context::save_dev(own.clone())?;
+            (Ok((path, name, true)), before)
+        }
+        _ => (
+            context::save_started(settings.name.as_ref(), own.clone()),
+            None,
+        ),
+    };
+    let context = match saved {
+        Ok((path, name, true)) => format!(
+            "{name} (in {}): prismctl uses it from now on",
+            path.display()
+        ),
+        Ok((path, name, false)) => format!(
+            "{name} (in {}): use it with: prismctl --context {name}",
+            path.display()
+        ),
+        Err(why) => {
+            tracing::warn!("prismctl does not know this server here: {why}");
+            let pin = own
+                .pin
+                .as_ref()
+                .map_or_else(String::new, |pin| format!(" --pin {pin}"));
+            format!(
+                "none; make one with: prismctl context add {} --api {api}{pin} --token-file {}",
+                node.name,
+                settings.data_dir.join("token").display()
+            )
+        }
+    };
+    tokio::spawn(follow(own, credentials));
+    notify::ready();
+    let (data, ends) = (
+        settings.data_dir.display(),
+        caveats(settings, node.lacking()),
+    );
+    let members = node.serf.as_ref().map_or_else(String::new, |address| {
+        format!("\n  members  come to {address}; let one join with: prismctl server join-token")
+    });
+    // Whoever started it may not listen any more; that is no reason to end.
+    let _ = writeln!(
+        std::io::stdout(),
+        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}\n  try      prismctl info\n  {ends}"
+    );
+    Ok(before)
+}
+
+async fn follow(mut old: Context, mut credentials: watch::Receiver<Credentials>) {
+    while credentials.changed().await.is_ok() {
+        let new = context_of(&old.api, &credentials.borrow_and_update());
+        if let Err(why) = context::renew(&old, &new) {
+            tracing::warn!(%why, pin = new.pin, "prismctl on this machine does not have the new pin or token");
+        }
+        old = new;
+    }
+}

@@ -1,0 +1,42 @@
+//! Promise: what people do with their servers over a year ends well, or is refused with the command that helps.
+
+mod clocks;
+mod restarts;
+mod room;
+mod servers;
+mod workers;
+
+use prism_e2e::Place;
+use prism_e2e::chaos::Shim;
+use prism_store_kit::etcd::{Etcd, has_etcd};
+
+/// Runs lines that have the words of `machines.sh`.
+fn run(lines: &str) {
+    Place::new().bash(&format!("{}{lines}", include_str!("machines.sh")));
+}
+
+/// The same with `ahead HOURS`.
+fn with_clock(lines: &str) {
+    let shim = Shim::new().expect("a shim");
+    let [(_, library), (_, control)] = shim.env();
+    run(&format!("SHIM={library:?} CONTROL={control:?}\n{lines}"));
+}
+
+/// Once with each store.
+fn on_both_stores(lines: &str) {
+    run(lines);
+    if has_etcd() {
+        let etcd = Etcd::start(&[]);
+        run(&format!(
+            "store=(--store=etcd --etcd.urls={})\n{lines}",
+            etcd.url
+        ));
+    }
+}
+
+/// For lines that mount something.
+fn as_root(lines: &str) {
+    if rustix::process::geteuid().is_root() {
+        run(lines);
+    }
+}

@@ -1,0 +1,66 @@
+//! A restart, a hangup or a new root is nobody's business but the server's.
+
+use crate::{on_both_stores, run};
+
+#[test]
+fn tokens_contexts_and_waiting_commands_outlast_restarts_without_flags() {
+    on_both_stores(
+        r#"first; servers s1 s2 s3
+on s2 token create ann > token
+on s2 context add ann --api "$(sed -n 's/^prismd is ready: //p' s2.out)" --token-file token
+mv s3/prism/contexts.toml dotfile; ln -s "$PWD/dotfile" s3/prism/contexts.toml
+on s3 context add other --api http://127.0.0.1:1 --keep-current; test -L s3/prism/contexts.toml
+contexts() { grep -hv '^api' s?/prism/contexts.toml; }; before=$(contexts)
+submit s3 --name night -- sleep 600
+on s3 events --follow > events &
+for m in s2 s3 s1; do at=$(door $m); halt $m; serve $m; same "$(door $m)" "$at"; done
+same "$(contexts)" "$before"
+for m in s1 s2 s3; do soon on $m info; done
+on s1 job cancel night; soon grep job.cancelled events"#,
+    );
+}
+
+#[test]
+fn a_token_that_was_revoked_while_its_server_was_off_stays_so() {
+    run(
+        r#"first; servers s1 s2 s3; old=$(cat s3/data/token); halt s3
+on s1 token revoke "$(cut -d. -f2 <<< "$old")"
+serve s3; soon on s3 info
+PRISM_TOKEN=$old fails 'revoked' on s3 info"#,
+    );
+}
+
+#[test]
+fn a_server_outlives_a_hangup_and_starts_without_its_contexts() {
+    run(r#"mkdir -p s1/prism/contexts.toml
+limited='env --default-signal=HUP' first
+kill -HUP "${pid[s1]}"; soon grep SIGHUP s1.log
+$(sed -n 's/.*make one with: //p' s1.out); prismctl info"#);
+}
+
+#[test]
+fn a_new_root_locks_out_neither_who_asked_nor_the_servers_own_machine() {
+    run(
+        r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0 --serf="$(address)"
+mkdir laptop; cp -r s1/prism laptop/
+on laptop ca rotate
+soon says '^changed' on laptop ca status; soon on s1 info
+same "$(grep pin laptop/prism/contexts.toml)" "$(grep pin s1/prism/contexts.toml)""#,
+    );
+}
+
+#[test]
+fn whoever_lacks_https_or_the_pin_is_told_so() {
+    run(
+        r#"start s1 --bootstrap --api=https://127.0.0.1:0; api=$(sed -n 's/^prismd is ready: https//p' s1.out)
+for scheme in http https; do fails 'prismctl ca status' prismctl --api "$scheme$api" run -- true; done
+PRISM_API= PRISM_CONTEXT= PRISM_NAMESPACE= PRISM_TIMEOUT= PRISM_OUTPUT= on s1 info"#,
+    );
+}
+
+#[test]
+fn a_watched_list_has_no_control_sequences_on_a_dumb_terminal() {
+    run(r#"first
+XDG_CONFIG_HOME=$PWD/s1 TERM=dumb script -fqec 'prismctl node ls --watch' seen > /dev/null &
+soon grep HEALTHY seen; lacks $'\e' cat seen"#);
+}

@@ -1,0 +1,50 @@
+//! Disks and open files run out, and data lies where no sandbox can.
+
+use crate::{as_root, run};
+
+#[test]
+fn a_leader_whose_disk_is_full_hands_over() {
+    as_root(
+        r#"mkdir -p s1/data; echo 'mount -t tmpfs -o size=200m none s1/data && exec "$@"' > small
+limited='unshare -m sh small' first; servers s1 s2 s3
+disk=/proc/${pid[s1]}/root$PWD/s1/data
+ends 1 cp /dev/zero "$disk/core"
+soon says '^s[23] .*leader' on s2 peer ls; works s2; works s1
+rm "$disk/core"; halt s3; works s1"#,
+    );
+}
+
+#[test]
+fn followers_beyond_the_open_files_cost_no_result_and_lock_nobody_out() {
+    run(
+        r#"limited='prlimit --nofile=400' first; port=$(cat s1/data/port); token=$(cat s1/data/token)
+for _ in {1..450}; do
+    exec {each}<> "/dev/tcp/127.0.0.1/$port"
+    printf 'GET /api/v1/events?follow=true HTTP/1.1\r\nhost: x\r\nauthorization: Bearer %s\r\n\r\n' "$token" >&$each
+    read -r status <&$each
+done
+says '429|503' echo "$status"
+submit s1 --name numbers --array 10 -- echo '{"n": 1}'; soon says 'status +COMPLETED' on s1 job get numbers
+same "$(on s1 job results numbers -o ndjson | grep -c '"n":')" 10"#,
+    );
+}
+
+#[test]
+fn a_node_for_trying_has_sandboxes_on_an_overlay_and_says_what_they_lack() {
+    as_root(
+        r#"mkdir -p dev/data layers
+echo 'mount -t tmpfs none layers && (cd layers && mkdir l u w && mount -t overlay -o lowerdir=l,upperdir=u,workdir=w none ../dev/data) && exec "$@"' > covered
+limited='unshare -m sh covered' serve dev dev; grep 'files in memory' dev.out
+on dev sandbox create --name box; on dev sandbox exec box -- sh -c 'echo hi > f'
+on dev sandbox cp box:f f; same "$(cat f)" hi
+fails 'on a volume' on dev sandbox snapshot box"#,
+    );
+}
+
+#[test]
+fn doctor_sees_the_full_disk_of_the_server() {
+    as_root(
+        r#"mkdir full
+PRISM_DATA_DIR=full fails 'No space left' unshare -m sh -c 'mount -t tmpfs -o size=1m,nr_inodes=1 none full && prismctl doctor'"#,
+    );
+}

@@ -1,0 +1,75 @@
+//! Servers come, go and move.
+
+use crate::{on_both_stores, run};
+
+#[test]
+fn the_old_server_may_be_switched_off_as_soon_as_it_is_taken_out() {
+    on_both_stores(
+        r#"first; submit s1 --name before --wait -- true; worker s1 w1
+servers s1 s2
+soon grep -F "$(door s2)" w1/data/network.json; halt w1
+on s2 peer rm s1; crash s1
+soon says COMPLETED on s2 job get before
+lacks '^s1' on s2 node ls
+halt s2; serve s2; on s2 node cordon s2
+start w1; works s2"#,
+    );
+}
+
+#[test]
+fn from_one_to_five_and_back_with_the_leader_going_each_time() {
+    run(
+        r#"first; submit s1 --name before --wait -- true; servers s1 s2 s3 s4 s5
+left=(s1 s2 s3 s4 s5)
+while [ ${#left[@]} -gt 1 ]; do
+    soon lacks 'away' on "$left" peer ls
+    leader=$(on "$left" peer ls | awk '/leader/ {print $1}')
+    on "$leader" peer rm "$leader"
+    ends 1 wait "${pid[$leader]}"
+    left=(${left[@]/$leader})
+done
+works "$left"; says COMPLETED on "$left" job get before
+fails 'only server' on "$left" peer rm "$left""#,
+    );
+}
+
+#[test]
+fn a_removal_that_would_harm_is_refused() {
+    run(
+        r#"first; submit s1 -- sleep 600; soon says RUNNING on s1 job ls; servers s1 s2 s3
+fails 'prismctl node drain s1' on s2 peer rm s1
+crash s3; soon says '^s3 .*away' on s1 peer ls
+fails 'no majority' on s1 peer rm s2"#,
+    );
+}
+
+#[test]
+fn servers_find_each_other_when_all_have_moved_and_two_have_swapped() {
+    on_both_stores(
+        r#"first; servers s1 s2 s3
+declare -A at=([s1]=$(address) [s2]=$(door s3) [s3]=$(door s2))
+halt s1 s2 s3
+for m in s1 s2 s3; do boot $m --api=127.0.0.1:0 "${store[@]}" --serf="${at[$m]}" --join="gone.invalid:1,${at[s1]}"; done
+for m in s1 s2 s3; do works $m; soon says "^$m .*(leader|voter|follows).*${at[$m]}" on s1 peer ls; done"#,
+    );
+}
+
+#[test]
+fn a_dead_server_is_replaced_under_its_name_and_address_after_one_command() {
+    on_both_stores(
+        r#"first; servers s1 s2 s3; healthy s1 s3
+anew=(--name=s3 --join="gone.invalid:1,$(door s1)" --serf="$(door s3)" --token-file=token)
+crash s3; on s1 server join-token --role server > token
+fails 'prismctl peer rm s3' prismd --data-dir=new/data "${anew[@]}" "${store[@]}"
+on s1 peer rm s3; serve new "${anew[@]}"
+on s1 node cordon s1; on s1 node cordon s2; works new"#,
+    );
+}
+
+#[test]
+fn a_server_takes_another_name_only_while_it_is_alone() {
+    run(r#"first; halt s1; serve s1 --name=mars
+says '^mars ' on s1 peer ls; healthy s1 mars
+servers s1 s2; halt s1
+fails 'has joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"#);
+}

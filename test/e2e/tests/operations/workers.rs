@@ -1,0 +1,48 @@
+//! Workers that are removed, replaced, forgotten or labelled anew.
+
+use crate::run;
+
+#[test]
+fn a_worker_that_was_removed_while_it_was_away_ends_what_it_runs() {
+    run(r#"first; worker s1 w1; on s1 node cordon s1
+submit s1 -- sleep "600.$$"; soon pgrep -fx "sleep 600.$$"
+crash w1; offline s1 w1; on s1 node rm w1
+start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
+}
+
+#[test]
+fn the_name_of_a_worker_that_is_offline_goes_to_the_next() {
+    run(r#"first; worker s1 gpu --uses 5; on s1 node cordon s1
+anew=(--role=worker --name=gpu --join="$(door s1)" --token-file=gpu.token)
+fails 'when that one is OFFLINE' prismd --data-dir=next/data "${anew[@]}"
+crash gpu; offline s1 gpu; start next "${anew[@]}"; works s1
+start gpu; soon grep 'out of its cluster' gpu.log"#);
+}
+
+#[test]
+fn a_worker_that_is_long_gone_is_forgotten_and_joins_again_with_a_token() {
+    run(
+        r#"first --forget-workers-after=1s; worker s1 spot --uses 5; crash spot
+soon lacks spot on s1 ca status; lacks spot on s1 node ls
+start spot --token-file=spot.token; healthy s1 spot"#,
+    );
+}
+
+#[test]
+fn labels_are_changed_and_outlast_a_restart_under_another_name() {
+    run(r#"first; worker s1 w1 --labels zone=a,old=1
+on s1 node label w1 zone=b old-
+halt w1; start w1 --name=room-2 --labels zone=c,own=1
+soon says 'own=1.*zone=b' on s1 node info w1; lacks old= on s1 node info w1
+fails 'its own --labels' on s1 node label w1 own-
+says audit.node_label on s1 events --kind audit"#);
+}
+
+#[test]
+fn a_server_that_becomes_a_worker_leaves_no_dead_context_in_use() {
+    run(r#"first; on s1 server join-token > token
+prismd --bootstrap --api=127.0.0.1:0 > own.out & soon grep ready own.out; kill $!; wait $!
+prismd --role=worker --join="$(door s1)" --token-file=token > worker.out & soon grep ready worker.out
+prismctl run -- true
+prismctl context rm local; fails 'no context' prismctl context use local"#);
+}

@@ -657,13 +657,15 @@ fn files_of_somebody_else_are_shown_and_read_again_when_they_change() {
     let stranger = place.write("stranger.pem", Foreign::new().pem);
     add("stranger", &api, &stranger);
     place.ctl(&["--context", "stranger", "info"]).expect(4);
-    // A new one, for another name too; the pin of the one before is that of another server now.
+    // A new one, for another name too; the context that the server wrote gets its pin.
     put(authority.leaf(&["127.0.0.1", "localhost"]));
     until("the new one to be shown", || {
         (place.ctl(&["--context", "named", "info"]).code == Some(0)).then_some(())
     });
     place.ctl(&["--context", "far", "info"]).expect(0);
-    place.ctl(&["--context", "s1", "info"]).expect(4);
+    until("its own context to follow", || {
+        (place.ctl(&["--context", "s1", "info"]).code == Some(0)).then_some(())
+    });
     // What is not good changes nothing: half of a pair, noise, nothing.
     for bad in [
         authority.leaf(&["localhost"]).0,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::expand::filled;
 use crate::job::{JobSpec, Work};
-use crate::placeholder::{fill, names};
+use crate::placeholder::{SWEEP_WORDS, fill, names};
 use crate::results::BeamRow;
 use crate::values::{get, lifted, plain, values};
 
@@ -129,10 +129,40 @@ impl JobSpec {
             .collect()
     }
 
+    /// One that stands among the values of its space or list, where none is put in.
+    pub fn best_ref_in_space(&self) -> Option<BestRef> {
+        let sweep = self.sweep()?;
+        let choices = sweep
+            .space
+            .iter()
+            .flat_map(|(_, dimension)| match dimension {
+                crate::Dimension::Choice(values) => &values[..],
+                _ => &[],
+            });
+        let listed = sweep.plan().into_iter().flat_map(|plan| &plan.given);
+        choices
+            .chain(listed)
+            .flat_map(|text| names(text))
+            .find_map(BestRef::read)
+    }
+
     /// Puts values in their places.
     pub fn fill_best(&mut self, values: &BTreeMap<BestRef, String>) {
         let value = |name: &str| values.get(&BestRef::read(name)?).cloned();
-        let command = |command: &mut Vec<String>| *command = filled(command, false, value);
+        // Commands are filled once more for each task, which is to leave braces in a value alone.
+        let mut later = self.sweep().map_or_else(
+            || vec!["index".to_owned()],
+            |sweep| [sweep.parameters(), SWEEP_WORDS.map(str::to_owned).into()].concat(),
+        );
+        later.extend(matches!(self.work, Work::Map { .. }).then(|| "item".to_owned()));
+        let escape = |name: &str| {
+            later
+                .iter()
+                .any(|known| known == name)
+                .then(|| format!("{{{{{name}}}}}"))
+        };
+        let escaped = |name: &str| Some(fill(&value(name)?, false, escape));
+        let command = |command: &mut Vec<String>| *command = filled(command, false, escaped);
         let env = |env: &mut BTreeMap<String, String>| {
             env.values_mut()
                 .for_each(|text| *text = fill(text, false, value));

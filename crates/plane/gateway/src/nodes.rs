@@ -80,7 +80,9 @@ fn view(control: &Control, node: &Node) -> NodeView {
         rtt_ms: live
             .as_ref()
             .and_then(|l| Some(l.round_trip?.as_secs_f64() * 1000.0)),
-        last_heartbeat: live.as_ref().map(|l| l.last_heartbeat),
+        last_heartbeat: control
+            .last_heard(record.id)
+            .or_else(|| (record.state == NodeState::Offline).then_some(record.since)),
         connected: live.as_ref().map(|l| l.since),
         facts: live.map(|l| facts(l.facts)),
     }

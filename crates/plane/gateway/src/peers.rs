@@ -1,7 +1,7 @@
 //! `/cluster/peers`: the servers that keep the cluster's state.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::Response;
@@ -16,7 +16,7 @@ use crate::gossip_keys::{Hint, HintState};
 use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
-/// A server that was heard of within this time counts as there.
+/// A server that answers within this time counts as there.
 const THERE: Duration = Duration::from_secs(3);
 /// How long a removal is waited for, and how often it is looked at.
 const LEAVING: Duration = Duration::from_secs(15);
@@ -101,7 +101,15 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let (servers, work) = app.control.read(|s| (s.servers().count(), work(s))).await;
     // The last one is kept by the state.
     if servers > 1 {
-        enough_stay(&peers, peer)?;
+        // Only answers count that come from now on: a server may have been stopped a moment ago.
+        let asked = Instant::now();
+        loop {
+            let within = asked.elapsed();
+            match enough_stay(&all(app).await, peer, within) {
+                Err(_) if within < THERE => tokio::time::sleep(LOOK * 5).await,
+                enough => break enough?,
+            }
+        }
         if work > 0 && app.control.node(id).is_some() {
             let name = peer.name.as_ref().map_or(text, |name| name.as_str());
             return Err(Refusal::new(
@@ -137,13 +145,13 @@ Rejection::unknown(Reason::NotLeader, why).into()
 }
 
 /// Whether those that stay are enough to go on.
-fn enough_stay(peers: &[PeerView], gone: &PeerView) -> Answered<()> {
+fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> Answered<()> {
     // Those without an id are on their way out.
     let replicas = peers.iter().filter(|p| p.id.is_some()).map(|p| Replica {
         number: p.number,
         address: p.address.clone(),
         voter: p.voter,
-        is_there: p.heard_ms.is_some_and(|heard| heard < ms(THERE)),
+        is_there: p.heard_ms.is_some_and(|heard| heard < ms(within)),
         is_caught_up: true,
     });
     let replicas: Vec<Replica> = replicas.collect();

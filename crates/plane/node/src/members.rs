@@ -130,35 +130,9 @@ pub(crate) async fn prepare(
             data.display()
         )));
     }
-    let Some(place) = opening.place(config) else {
-        return Ok(opening);
-    };
-    let Place {
-        serf,
-        port,
-        advertise,
-    } = place;
-    let listening = remembered::listen(serf, port).await;
-    let (listener, listens) = listening.map_err(|e| NodeError::Serf(serf, e))?;
-    let mut found: Vec<SocketAddr> = Vec::new();
-    for server in &opening.peers {
-        found.extend(resolve(server).await.unwrap_or_default());
+    if let Some(place) = opening.place(config) {
+        opening.listen(config, place).await?;
     }
-    let (address, why) =
-        advertise::choose(advertise.as_deref(), listens, &found).map_err(NodeError::Advertise)?;
-    tracing::info!(%address, %why, "where members reach this server");
-    strict::check(config, opening.me.as_ref(), Some(&address)).await?;
-    if let Some(joining) = joins {
-        opening.come(config, joining, &listener, &address).await?;
-    }
-    opening.advertised = Some(address);
-    opening.listener = Some(listener);
-    opening.listens = Some(listens);
-    opening.remembered = Remembered {
-        serf: Some(listens),
-        advertise,
-        servers: Vec::new(),
-    };
     Ok(opening)
 }
 
@@ -209,7 +183,9 @@ impl Opening {
             .as_ref()
             .map(|_| Remembered::load(&config.data_dir))
             .unwrap_or_default();
-        let usual = (config.join.is_some() || self.number() > 1).then(|| SERF.into());
+        let store_knows = self.me.is_some() && config.etcd.is_none();
+        let usual =
+            (!store_knows && (config.join.is_some() || self.number() > 1)).then(|| SERF.into());
         Some(Place {
             serf: config.serf.or(before.serf).or(usual)?,
             port: before.serf.map(|at| at.port()),
@@ -218,6 +194,69 @@ impl Opening {
                 .clone()
                 .or(before.advertise.filter(|_| config.serf.is_none())),
         })
+    }
+
+    /// Listens for members, and joins if it is none yet.
+    async fn listen(&mut self, config: &NodeConfig, place: Place) -> Result<(), NodeError> {
+        let Place {
+            serf,
+            port,
+            advertise,
+        } = place;
+        let listening = remembered::listen(serf, port).await;
+        let (listener, listens) = listening.map_err(|e| NodeError::Serf(serf, e))?;
+        let mut found: Vec<SocketAddr> = Vec::new();
+        for server in &self.peers {
+            found.extend(resolve(server).await.unwrap_or_default());
+        }
+        let (address, why) = advertise::choose(advertise.as_deref(), listens, &found)
+            .map_err(NodeError::Advertise)?;
+        tracing::info!(%address, %why, "where members reach this server");
+        strict::check(config, self.me.as_ref(), Some(&address)).await?;
+        if let Some(joining) = config.join.as_ref().filter(|_| self.me.is_none()) {
+            self.come(config, joining, &listener, &address).await?;
+        }
+        self.advertised = Some(address);
+        self.listener = Some(listener);
+        self.listens = Some(listens);
+        self.remembered = Remembered {
+            serf: Some(listens),
+            advertise,
+            servers: Vec::new(),
+        };
+        Ok(())
+    }
+
+    /// A member that was told nothing and remembers nothing, as after an upgrade, listens where its store says that the others look for it.
+    pub(crate) async fn listen_as_stored(
+        &mut self,
+        config: &NodeConfig,
+        store: &Keeper,
+    ) -> Result<(), NodeError> {
+        let (Keeper::Raft(raft), Some(_), None) = (store, &self.me, &self.listener) else {
+            return Ok(());
+        };
+        if !store.has_others() && self.number() == 1 && config.join.is_none() {
+            return Ok(());
+        }
+        let servers = raft.standing().borrow().servers.clone();
+        let own = servers
+            .iter()
+            .find(|s| s.number == self.number() && config.advertise.is_none());
+        let serf = match own.and_then(|own| own.address.parse::<SocketAddr>().ok()) {
+            Some(at) if at.ip().is_loopback() || at.is_ipv6() => at,
+            Some(at) => (SERF.0, at.port()).into(),
+            None => SERF.into(),
+        };
+        self.listen(
+            config,
+            Place {
+                serf,
+                port: None,
+                advertise: config.advertise.clone(),
+            },
+        )
+        .await
     }
 
     /// Whether it has what one of several servers needs, if it is one.

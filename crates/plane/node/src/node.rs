@@ -137,6 +137,7 @@ async fn start_on(
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
     let (listener, api) = listen(config.api, data).await?;
+    opening.listen_as_stored(config, &store).await?;
     opening.fits(data, &store)?;
     let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
     let token_name = config.token_name.filter(|_| opening.number() == 1);

@@ -98,9 +98,12 @@ async fn there(
     let dialling = async {
         let dialled = listener.dial_session(leader).await;
         let dialled = dialled.map_err(|why| why.to_string())?;
-        tracing::info!(server = %dialled.peer.holder.id, "connected to the leader");
         let greeted = greet_control(dialled.stream).await;
-        greeted.map_err(|why| why.to_string())
+        greeted
+            .inspect(
+                |_| tracing::info!(server = %dialled.peer.holder.id, "connected to the leader"),
+            )
+            .map_err(|why| why.to_string())
     };
     let greeted = tokio::select! {
         greeted = dialling => greeted,
@@ -108,7 +111,7 @@ async fn there(
     };
     let greeted = match greeted {
         Ok(greeted) => greeted,
-        Err(why) => return tracing::info!(why, "no session with the leader yet"),
+        Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
     let (far, mut end) = prism_link::pair();
     end.resumes = greeted.resumes();

@@ -89,6 +89,7 @@ impl Trusted {
             pin: self.pin.clone(),
             authorities: self.ca.as_ref().map(read).transpose()?,
             certificate,
+            pin_now: None,
         })
     }
 }

@@ -183,7 +183,12 @@ fn job_of(command: &Command) -> Option<String> {
 }
 
 fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
-    if let (Some(limit), Command::Job(command)) = (globals.timeout, &mut command) {
+    // The variable is set for all commands, and means one answer of the server.
+    let usual = std::env::var("PRISM_TIMEOUT")
+        .ok()
+        .and_then(|text| prism_types::parse_duration(&text).ok());
+    let typed = globals.timeout.filter(|limit| Some(*limit) != usual);
+    if let (Some(limit), Command::Job(command)) = (typed, &mut command) {
         command.limit(limit, out);
     }
     let target = match globals.target()? {

@@ -29,9 +29,27 @@ impl Server {
     /// # Errors
     /// When the address is none.
     pub fn new(target: &Target, patience: Duration, out: &Out) -> Result<Self, Failure> {
-        let security = target.trusted.read().map_err(|e| {
+        let mut security = target.trusted.read().map_err(|e| {
             Failure::new(Exit::Usage, Fault::Contexts, e.to_string()).next("prismctl context ls")
         })?;
+        if let Some(name) = target
+            .context
+            .clone()
+            .filter(|_| target.trusted.pin.is_some())
+        {
+            let api = target.api.clone();
+            let read = move || {
+                let mut all = crate::context::load(&crate::context::path().ok()?).ok()?;
+                all.contexts
+                    .remove(&name)
+                    .filter(|context| context.api == api)?
+                    .pin
+            };
+            // A pin that was given for this command is the only one that counts.
+            if read() == target.trusted.pin {
+                security.pin_now = Some(std::sync::Arc::new(read));
+            }
+        }
         let token = target.token.as_deref();
         let client = Client::secured(&target.api, token, patience, &security)?;
         let client = client.within(target.namespace.as_ref().map(prism_types::Name::as_str));

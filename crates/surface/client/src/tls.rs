@@ -11,7 +11,9 @@ use hyper::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
-use prism_identity::{Anchor, Pin as KeyPin, WrongKey, certificates_in, connect_api, key_in};
+use prism_identity::{
+    Anchor, NotTrusted, Pin as KeyPin, WrongKey, certificates_in, connect_api, key_in,
+};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -27,6 +29,8 @@ pub struct Security {
     pub authorities: Option<Vec<u8>>,
     /// A certificate with those above it, and its key (PEM).
     pub certificate: Option<(Vec<u8>, Vec<u8>)>,
+    /// Where the pin of now is read when the server does not match: a client may outlive a change of the root.
+    pub pin_now: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
 }
 
 impl fmt::Debug for Security {
@@ -95,7 +99,7 @@ impl Security {
 #[derive(Clone)]
 pub(crate) struct Connector {
     tcp: HttpConnector,
-    tls: Option<Arc<ClientConfig>>,
+    tls: Option<Arc<(ClientConfig, Security)>>,
 }
 
 impl fmt::Debug for Connector {
@@ -105,7 +109,7 @@ impl fmt::Debug for Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(mut tcp: HttpConnector, tls: Option<Arc<ClientConfig>>) -> Self {
+    pub(crate) fn new(mut tcp: HttpConnector, tls: Option<Arc<(ClientConfig, Security)>>) -> Self {
         tcp.enforce_http(false);
         Self { tcp, tls }
     }
@@ -129,25 +133,65 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Made {
-        let host = uri
-            .host()
-            .unwrap_or_default()
-            .trim_matches(['[', ']'])
-            .to_owned();
-        let (connecting, tls) = (self.tcp.call(uri), self.tls.clone());
+        let Self { tcp, tls } = self.clone();
         Box::pin(async move {
-            let stream = connecting.await.map_err(io::Error::other)?.into_inner();
-            let Some(config) = tls else {
-                return Ok(Wire(TokioIo::new(Box::new(stream))));
+            let Some((config, security)) = tls.as_deref() else {
+                return connect(tcp, uri, None).await;
             };
-            let name = ServerName::try_from(host).map_err(io::Error::other)?;
-            let shaken = TlsConnector::from(config).connect(name, stream);
-            let shaken = tokio::time::timeout(crate::transport::CONNECT_MAX, shaken);
-            let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long");
-            let stream = shaken.await.map_err(late)??;
-            Ok(Wire(TokioIo::new(Box::new(stream))))
+            let mut config = config.clone();
+            for _ in 0..TRIES {
+                let error = match connect(tcp.clone(), uri.clone(), Some(config.clone())).await {
+                    Ok(wire) => return Ok(wire),
+                    Err(error) => error,
+                };
+                // A server that has just woken, or whose clock was set, has a new certificate within a second.
+                if let Some(NotTrusted::Expired | NotTrusted::NotYet) =
+                    prism_identity::verdict(&error)
+                {
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                let pin = security
+                    .pin_now
+                    .as_ref()
+                    .filter(|_| error.kind() == io::ErrorKind::InvalidData)
+                    .and_then(|read| read());
+                if pin.is_none() || pin == security.pin {
+                    return Err(error);
+                }
+                config = Security {
+                    pin,
+                    ..security.clone()
+                }
+                .config()
+                .map_err(io::Error::other)?;
+                break;
+            }
+            connect(tcp, uri, Some(config)).await
         })
     }
+}
+
+/// How often a certificate that is not good now is looked at again, and how soon.
+const TRIES: usize = 4;
+const PAUSE: std::time::Duration = std::time::Duration::from_millis(400);
+
+async fn connect(mut tcp: HttpConnector, uri: Uri, tls: Option<ClientConfig>) -> io::Result<Wire> {
+    let host = uri
+        .host()
+        .unwrap_or_default()
+        .trim_matches(['[', ']'])
+        .to_owned();
+    let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
+    let Some(config) = tls else {
+        return Ok(Wire(TokioIo::new(Box::new(stream))));
+    };
+    let name = ServerName::try_from(host).map_err(io::Error::other)?;
+    let shaken = TlsConnector::from(Arc::new(config)).connect(name, stream);
+    let shaken = tokio::time::timeout(crate::transport::CONNECT_MAX, shaken);
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long");
+    let stream = shaken.await.map_err(late)??;
+    Ok(Wire(TokioIo::new(Box::new(stream))))
 }
 
 impl Connection for Wire {

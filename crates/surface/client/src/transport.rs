@@ -210,7 +210,7 @@ impl Client {
                     address: base.to_string(),
                     why,
                 })?;
-                Some(Arc::new(config))
+                Some(Arc::new((config, security.clone())))
             }
             _ => return Err(wrong("it begins with neither http:// nor https://")),
         };

@@ -191,7 +191,11 @@ async fn no_server_is_told_with_what_to_do() {
         text.contains(&address) && text.contains("Is prismd running there?"),
         "{text}"
     );
-    for bad in ["https://x", "127.0.0.1:8008", "http://x/y", ""] {
+    assert!(matches!(
+        Client::new("https://x", None, PATIENCE),
+        Err(ClientError::Tls { .. })
+    ));
+    for bad in ["127.0.0.1:8008", "http://x/y", ""] {
         assert!(
             matches!(
                 Client::new(bad, None, PATIENCE),

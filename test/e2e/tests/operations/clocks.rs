@@ -24,6 +24,8 @@ shows() {
 }
 for hours in 30 -6 0; do ahead $hours; soon shows $hours; done
 halt s1; start s1 --api=https://127.0.0.1:0; shows 0
-on s1 sandbox exec box -- true; worker s1 w1"#,
+on s1 sandbox exec box -- true; worker s1 w1
+on s1 sandbox create --name brief --lifetime 5s; halt s1; ahead -6; start s1 --api=https://127.0.0.1:0
+soon lacks 'brief.*RUNNING' on s1 sandbox ls"#,
     );
 }

@@ -2,7 +2,7 @@
 export PRISM_TIMEOUT=8s
 declare -A pid
 store=()
-trap 'code=$?; [ $code = 0 ] || for log in *.log; do echo "-- $log"; grep -v openraft "$log" | tail -n 8; done >&2; kill $(jobs -p) 2> /dev/null || true; wait; exit $code' EXIT
+trap 'code=$?; [ $code = 0 ] || for log in *.log; do echo "-- $log"; grep -vE "openraft|gossip" "$log" | tail -n 8; done >&2; kill $(jobs -p) 2> /dev/null || true; wait; exit $code' EXIT
 
 # By the time that has passed: a try may take seconds itself.
 soon() { local end=$((SECONDS + 90)); while [ $SECONDS -lt $end ]; do "$@" > /dev/null 2>&1 && return; sleep 0.3; done; "$@"; }
@@ -13,7 +13,7 @@ boot() { : > "$1.out"; XDG_CONFIG_HOME=$PWD/$1 ${shifted:-} ${limited:-} prismd 
 start() { boot "$@"; soon grep -q 'is ready' "$1.out"; }
 serve() { start "$@" --api=127.0.0.1:0 "${store[@]}"; }
 halt() { for m; do kill "${pid[$m]}"; wait "${pid[$m]}"; done; }
-crash() { kill -9 "${pid[$1]}"; wait "${pid[$1]}" || true; }
+crash() { kill -9 "${pid[$1]}" || true; wait "${pid[$1]}" || true; }
 door() { sed -n 's/^  members  come to \([^;]*\);.*/\1/p' "$1.out"; }
 healthy() { soon says "^$2 .*HEALTHY" on "$1" node ls; }
 offline() { soon says "^$2 .*OFFLINE" on "$1" node ls; }
@@ -43,5 +43,5 @@ changes=0
 ahead() {
     shifted="env LD_PRELOAD=$SHIM PRISM_SHIM=$CONTROL"
     printf '%-40s' "clock - ~$(($1 * 3600000)) 0" | dd of="$CONTROL" bs=8 seek=1 conv=notrunc status=none
-    printf %s $((++changes)) | dd of="$CONTROL" conv=notrunc status=none
+    printf %s $((++changes)) 1<> "$CONTROL"
 }

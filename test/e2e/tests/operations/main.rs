@@ -28,7 +28,7 @@ fn on_both_stores(lines: &str) {
     if has_etcd() {
         let etcd = Etcd::start(&[]);
         run(&format!(
-            "store=(--store=etcd --etcd.urls={})\n{lines}",
+            "store=(--store=etcd --etcd-endpoints={})\n{lines}",
             etcd.url
         ));
     }

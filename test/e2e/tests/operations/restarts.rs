@@ -13,7 +13,7 @@ on s3 context add other --api http://127.0.0.1:1 --keep-current; test -L s3/pris
 contexts() { grep -hv '^api' s?/prism/contexts.toml; }; before=$(contexts)
 submit s3 --name night -- sleep 600
 on s3 events --follow > events &
-for m in s2 s3 s1; do at=$(door $m); halt $m; serve $m; same "$(door $m)" "$at"; done
+for m in s2 s3 s1; do at=$(door $m); halt $m; [ "$m${store:-}" != s1 ] || rm $m/data/network.json; serve $m; same "$(door $m)" "$at"; done
 same "$(contexts)" "$before"
 for m in s1 s2 s3; do soon on $m info; done
 on s1 job cancel night; soon grep job.cancelled events"#,
@@ -24,7 +24,7 @@ on s1 job cancel night; soon grep job.cancelled events"#,
 fn a_token_that_was_revoked_while_its_server_was_off_stays_so() {
     run(
         r#"first; servers s1 s2 s3; old=$(cat s3/data/token); halt s3
-on s1 token revoke "$(cut -d. -f2 <<< "$old")"
+on s1 token revoke "$(cut -d_ -f2 <<< "$old")"
 serve s3; soon on s3 info
 PRISM_TOKEN=$old fails 'revoked' on s3 info"#,
     );
@@ -43,9 +43,11 @@ fn a_new_root_locks_out_neither_who_asked_nor_the_servers_own_machine() {
     run(
         r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0 --serf="$(address)"
 mkdir laptop; cp -r s1/prism laptop/
+on laptop events --follow > events & soon test -s events
 on laptop ca rotate
 soon says '^changed' on laptop ca status; soon on s1 info
-same "$(grep pin laptop/prism/contexts.toml)" "$(grep pin s1/prism/contexts.toml)""#,
+same "$(grep pin laptop/prism/contexts.toml)" "$(grep pin s1/prism/contexts.toml)"
+halt s1; start s1 --api=https://127.0.0.1:0; works s1; soon grep job.completed events"#,
     );
 }
 

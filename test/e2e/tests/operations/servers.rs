@@ -38,7 +38,7 @@ fn a_removal_that_would_harm_is_refused() {
     run(
         r#"first; submit s1 -- sleep 600; soon says RUNNING on s1 job ls; servers s1 s2 s3
 fails 'prismctl node drain s1' on s2 peer rm s1
-crash s3; soon says '^s3 .*away' on s1 peer ls
+crash s3
 fails 'no majority' on s1 peer rm s2"#,
     );
 }

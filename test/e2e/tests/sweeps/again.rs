@@ -216,3 +216,21 @@ fn a_mistyped_value_that_was_corrected_is_left_out() {
         json!(["done", "cancelled", "done"])
     );
 }
+
+#[test]
+fn a_search_that_learns_repeats_no_point_after_its_file_was_sorted() {
+    Place::new().bash(r#"file() { printf 'sweep: s\ncommand: [echo, "{\\"acc\\": {x}}"]\nobjective: {maximize: acc}\nspace: {%s}\nsearch: {bayes: %s}\n' "$@" > s.yaml; }
+file 'x: [1, 2, 3, 4], a: [p, q, r]' 8; prismctl run s.yaml
+file 'a: [p, q, r], x: [1, 2, 3, 4]' 12; prismctl run s.yaml -o json > all
+same "$(python3 -c 'import json; print(len({(b["point"]["x"], b["point"]["a"]) for b in json.load(open("all"))["beams"]}))')" 12"#);
+}
+
+#[test]
+fn the_best_arrives_with_its_braces_and_is_refused_in_a_space() {
+    Server::start().bash(r#"printf 'sweep: s\ncommand: [echo, "{\\"acc\\": 1}"]\nobjective: {maximize: acc}\nspace: {prompt: ["a {index} {other}"]}\n' > s.yaml
+prismctl run s.yaml
+prismctl job submit --name next --after s --wait -- echo '{s.best.prompt}'
+same "$(prismctl job logs next)" 'a {index} {other}'
+printf 'sweep: t\nafter: [s]\ncommand: "true"\nspace: {p: "{s.best.prompt}", seed: [1, 2]}\n' > t.yaml
+fails 'in the command or in env' prismctl run t.yaml"#);
+}

@@ -9,6 +9,7 @@ use crate::values::{get, lifted, values};
 const WALKS: usize = 4;
 /// Most of a line that is shown to people.
 const SHOWN: usize = 60;
+const A_LIST: &str = "it is a list; print it inside of an object";
 
 /// What an output ends with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +22,25 @@ pub enum Last {
     None,
 }
 
-/// The last object; one that is written as JSON comes before those that only Python reads.
+/// The last object; one that is written as JSON comes before those that only Python reads, unless the last of those has all its fields:
+/// that is the same line, printed again with `None` or `True` in it.
 pub fn last_object(output: &[u8]) -> Last {
-    let mut python = None;
+    let mut python: Option<Object> = None;
     let mut broken = None;
     for found in Objects::of(output) {
         match found {
-            Ok(found) if found.is_json => return Last::Object(found),
+            Ok(found) if found.is_json => {
+                let is_again = |later: &Object| {
+                    let later: BTreeSet<String> = values(&later.text)
+                        .into_iter()
+                        .map(|(name, _)| name)
+                        .collect();
+                    values(&found.text)
+                        .iter()
+                        .all(|(name, _)| later.contains(name))
+                };
+                return Last::Object(python.filter(is_again).unwrap_or(found));
+            }
             Ok(found) => drop(python.get_or_insert(found)),
             Err(line) => drop(broken.get_or_insert(line)),
         }
@@ -103,10 +116,13 @@ impl Iterator for Objects<'_> {
                 match list_start(output, from) {
                     Some(start) => {
                         self.end = start.saturating_sub(1);
-                        return Some(Err("it is a list; print it inside of an object".to_owned()));
+                        return Some(Err(A_LIST.to_owned()));
                     }
                     None => self.is_whole = false,
                 }
+            }
+            if line.starts_with(b"[{") && line.ends_with(b"}]") {
+                return Some(Err(A_LIST.to_owned()));
             }
             if !line.ends_with(b"}") {
                 continue;
@@ -239,6 +255,10 @@ mod tests {
 
     #[test]
     fn an_item_of_a_list_is_no_result() {
+        assert_eq!(
+            last_object(b"[{\"x\": 1}, {\"x\": 2}]\n"),
+            Last::Broken(A_LIST.into())
+        );
         let list = "[\n  {\n    \"x\": 1\n  },\n  {\n    \"x\": 2\n  }\n]\n";
         assert!(
             matches!(last_object(list.as_bytes()), Last::Broken(why) if why.contains("a list"))
@@ -270,6 +290,16 @@ mod tests {
     fn json_comes_before_what_only_python_reads() {
         is("{\"acc\": 0.9}\n{'lr': 0.1}\n", "{\"acc\":0.9}");
         is("{'acc': 0.9}\n", "{\"acc\":0.9}");
+    }
+
+    #[test]
+    fn a_run_that_diverges_does_not_keep_its_earlier_value() {
+        for end in ["nan", "-nan", "inf", "-inf", "None", "tensor(nan)"] {
+            is(
+                &format!("{{\"loss\": 0.1}}\n{{\"loss\": {end}}}\n"),
+                "{\"loss\":null}",
+            );
+        }
     }
 
     #[test]

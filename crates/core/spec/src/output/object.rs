@@ -270,8 +270,8 @@ impl<'a> Reader<'a> {
         let word = &rest[..rest.find(part).unwrap_or(rest.len())];
         self.at += word.len();
         let json = match word {
-            "true" | "false" | "null" | "NaN" | "Infinity" | "Inf" | "NA" => true,
-            "True" | "False" | "None" | "nan" | "inf" => false,
+            "true" | "false" | "null" | "NaN" | "Infinity" | "Inf" | "NA" | "nan" | "inf" => true,
+            "True" | "False" | "None" => false,
             _ if self.peek() == Some(b'(') && is_wrapper(word) => {
                 self.is_json = false;
                 return self.wrapped();

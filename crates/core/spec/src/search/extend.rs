@@ -187,19 +187,28 @@ fn of_its_file(work: &SweepWork) -> Result<Vec<String>, String> {
     }
 }
 
-/// Whether a search that learns is the same one, only longer.
-fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
-    let (was, is) = (plan_of(old), plan_of(new));
-    let same = match (&was.method, &is.method) {
+fn given(plan: &Plan) -> Vec<String> {
+    plan.given.iter().map(|point| identity(point)).collect()
+}
+
+fn is_same_method(was: &Plan, is: &Plan) -> bool {
+    match (&was.method, &is.method) {
         (Method::Bayes(_), Method::Bayes(_)) => true,
         (Method::Hyperband(a), Method::Hyperband(b)) => {
             (&a.resource, a.min, a.max, a.factor) == (&b.resource, b.min, b.max, b.factor)
         }
         (Method::Population(a), Method::Population(b)) => a.size == b.size,
         _ => false,
-    };
-    let has_list = was.given.iter().all(|point| is.given.contains(point)) || keep == Keep::Others;
-    if !same || !has_list || old.has_stages() && was.given != is.given {
+    }
+}
+
+/// Whether a search that learns is the same one, only longer.
+fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+    let (was, is) = (plan_of(old), plan_of(new));
+    let same = is_same_method(&was, &is);
+    let (listed, lists) = (given(&was), given(&is));
+    let has_list = listed.iter().all(|point| lists.contains(point)) || keep == Keep::Others;
+    if !same || !has_list || old.has_stages() && listed != lists {
         return Err("the file has another search".to_owned());
     }
     if is.point_count() < was.point_count() - was.added {

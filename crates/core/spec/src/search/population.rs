@@ -65,7 +65,7 @@ impl Population {
         };
         // An extension may have changed the space.
         if parent.is_some() && c.plan.revision > 0 {
-            point = fitted(c, &point, random);
+            point = fitted(c, &point, &self.mutate, random);
         }
         let parents = parent.and_then(|parent| c.history.get(&parent));
         let before_it =
@@ -88,10 +88,21 @@ impl Population {
     }
 }
 
-/// A point with the nearest values that the space has.
-fn fitted(c: &Chooser<'_>, point: &Values, random: &mut Random) -> Values {
+/// A point with the nearest values that the space has. What the file lists stays, and so does what a checkpoint depends on, unless the
+/// file fixes it.
+fn fitted(c: &Chooser<'_>, point: &Values, mutate: &[String], random: &mut Random) -> Values {
     c.plan.complete(c.space, Vec::new(), |n, dimension| {
-        let value = get(point, &c.space[n].0);
+        let name = &c.space[n].0;
+        let value = get(point, name);
+        let is_listed = c
+            .plan
+            .given
+            .iter()
+            .any(|given| get(&values(given), name) == value);
+        let is_fixed = matches!(dimension, Dimension::Choice(all) if all.len() == 1);
+        if let Some(value) = value.filter(|_| is_listed || !(is_fixed || mutate.contains(name))) {
+            return value.to_owned();
+        }
         match value.and_then(|value| Some((value, dimension.unit_of(value)?))) {
             Some((value, 0.0..=1.0)) => value.to_owned(),
             Some((_, unit)) => dimension.at_unit(unit.clamp(0.0, 1.0)),

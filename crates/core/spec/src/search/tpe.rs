@@ -10,7 +10,7 @@ use super::Chooser;
 use crate::limits::LEARNED_MAX;
 use crate::random::{Random, exp, ln};
 use crate::sweep::Dimension;
-use crate::values::{Values, get, object, values};
+use crate::values::{Values, get, identity, object, values};
 
 /// Values that are needed before anything is learnt from them.
 const STARTUP: usize = 6;
@@ -24,7 +24,19 @@ const OTHERS_MAX: usize = 300;
 type Units = Vec<Option<f64>>;
 
 pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Values {
-    let taken: BTreeSet<&str> = c.history.values().map(|chosen| &*chosen.point).collect();
+    // After an extension the file may have its parameters in another order.
+    let key = |point: &str| {
+        if c.plan.revision > 0 {
+            identity(point)
+        } else {
+            point.to_owned()
+        }
+    };
+    let taken: BTreeSet<String> = c
+        .history
+        .values()
+        .map(|chosen| key(&chosen.point))
+        .collect();
     // The file may list a point with its parameters in another order.
     let given: Vec<Units> = c
         .plan
@@ -33,10 +45,10 @@ pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Value
         .map(|point| units(c, &values(point)))
         .collect();
     let is_new =
-        |point: &Values| !taken.contains(&*object(point)) && !given.contains(&units(c, point));
+        |point: &Values| !taken.contains(&key(&object(point))) && !given.contains(&units(c, point));
     // An extension may have listed more.
     let mut listed = (0..).take(given.len()).map(|n| c.plan.drawn(c.space, n));
-    if let Some(point) = listed.find(|point| !taken.contains(&*object(point))) {
+    if let Some(point) = listed.find(|point| !taken.contains(&key(&object(point)))) {
         return point;
     }
     let learnt = candidates(c, random).into_iter().find(is_new);

@@ -32,6 +32,11 @@ fn runs_after(spec: &JobSpec, text: &str) -> bool {
 /// Refuses what can never have a value. Braces that name no job belong to the program, unless the job runs after a sweep.
 pub(super) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rejection> {
     let invalid = |why: String| Rejection::new(Reason::Invalid, why);
+    if let Some(of) = spec.best_ref_in_space().filter(|_| !spec.after.is_empty()) {
+        return Err(invalid(format!(
+            "{of} stands in the space, where it gets no value; write it in the command or in env"
+        )));
+    }
     for of in spec.best_refs() {
         let Some(sweep) = meant(state, spec, job, &of) else {
             let after = spec

@@ -7,10 +7,9 @@ use crate::{
     Change, Drain, JoinTokenRecord, NodeRecord, Phase, Reply, SandboxRecord, Subject, TokenRecord,
 };
 
-pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
+/// Moves budgets, lifetimes and drains, each by as much as `by` says for the latest time in its record.
+fn move_limits(d: &mut Draft<'_>, by: impl Fn(TimeMs) -> i64) {
     let (state, now) = (d.state, d.now);
-    let moved = |at: TimeMs| at.stepped(by);
-    move_retries(d, |at, _| moved(at));
     for known in state
         .jobs
         .values()
@@ -18,12 +17,14 @@ pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
     {
         // A budget counts from the start; and nothing is to end before it began.
         let latest = known.record.started.unwrap_or(known.record.created);
-        if (known.deadline().is_some() || latest > now)
+        let by = by(latest);
+        if by != 0
+            && (known.deadline().is_some() || latest > now)
             && let Some(job) = d.job(known.id())
         {
             let record = job.record_mut();
-            record.created = moved(record.created);
-            record.started = record.started.map(moved);
+            record.created = record.created.stepped(by);
+            record.started = record.started.map(|at| at.stepped(by));
         }
     }
     for sandbox in state
@@ -31,27 +32,41 @@ pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
         .values()
         .filter(|s| s.due().is_some() || s.expires.is_some())
     {
-        d.changes.push(Change::Sandbox(SandboxRecord {
-            created: moved(sandbox.created),
-            started: sandbox.started.map(moved),
-            finished: sandbox.finished.map(moved),
-            expires: sandbox.expires.map(moved),
-            ..sandbox.clone()
+        let by = by(sandbox.finished.unwrap_or(sandbox.created));
+        let moved = |at: TimeMs| at.stepped(by);
+        d.changes.extend((by != 0).then(|| {
+            Change::Sandbox(SandboxRecord {
+                created: moved(sandbox.created),
+                started: sandbox.started.map(moved),
+                finished: sandbox.finished.map(moved),
+                expires: sandbox.expires.map(moved),
+                ..sandbox.clone()
+            })
         }));
     }
     for node in state.nodes.values() {
         if let Some(drain) = node
             .record
             .drain
-            .filter(|drain| drain.phase == Phase::Waiting)
+            .filter(|drain| drain.phase == Phase::Waiting && by(drain.since) != 0)
         {
-            let deadline = drain.deadline.map(moved);
+            let moved = |at: TimeMs| at.stepped(by(drain.since));
+            let drain = Drain {
+                since: moved(drain.since),
+                deadline: drain.deadline.map(moved),
+                ..drain
+            };
             d.put_node(NodeRecord {
-                drain: Some(Drain { deadline, ..drain }),
+                drain: Some(drain),
                 ..(*node.record).clone()
             });
         }
     }
+}
+
+pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
+    move_retries(d, |at, _| at.stepped(by));
+    move_limits(d, |_| by);
     if by < 0 {
         shorten_tokens(d, by);
     }
@@ -87,10 +102,11 @@ fn shorten_tokens(d: &mut Draft<'_>, by: i64) {
     }
 }
 
-/// A new leader's clock may be behind that of the last: no retry waits longer for that than its job allows.
+/// A new leader's clock may be behind that of the last, by how much nobody knows: nothing has more time for that than it had at first.
 pub(super) fn bound_waits(d: &mut Draft<'_>) {
     let now = d.now;
     move_retries(d, |at, longest| at.min(now.after(longest)));
+    move_limits(d, |latest| -latest.since(now).0.cast_signed());
 }
 
 /// `to` is given the due time, and the longest wait of the task's job.

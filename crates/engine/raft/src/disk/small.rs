@@ -37,7 +37,13 @@ fn unseal<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
 pub(crate) fn write_vote(disk: &Disk, vote: &Vote) {
     let leader = vote.leader_id;
     let numbers = [leader.term, leader.node_id, u64::from(vote.committed)];
-    disk.replace_with(&VOTE, &disk.path("vote"), &seal(&numbers));
+    let (path, spare, bytes) = (disk.path("vote"), disk.path("spare"), seal(&numbers));
+    // A server with a full disk has to vote, if only for its successor: the room for that is kept in a file that nobody reads.
+    let _none_yet = fs::remove_file(&spare);
+    disk.replace(&VOTE, &path, |file| {
+        disk.full.wait(&path, || file.write_all_at(&bytes, 0))
+    });
+    let _the_next_one_waits = fs::write(&spare, [0; 4096]);
 }
 
 /// The vote, if one was ever written.

@@ -197,6 +197,12 @@ impl Sink {
 pub async fn backup(args: &BackupArgs, server: &Server, out: &Out) -> Done {
     let path = &args.file;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
+    if path == Path::new("-") {
+        return Err(
+            Failure::usage("a backup goes to a file, where it is read back and checked")
+                .next("prismctl backup FILE, then send that on"),
+        );
+    }
     if fs::symlink_metadata(path).is_ok() {
         let message = format!("{} is there already", path.display());
         return Err(Failure::file(message)

@@ -139,7 +139,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
 
 /// How far a change of the root is, in lines for people.
 fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> String {
-    let age = |at| human::age(at, now);
+    let age = |at| human::age(at, now).replace("now", "0s");
     let RotationView {
         old_root, moved, ..
     } = rotation;

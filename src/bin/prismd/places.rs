@@ -12,6 +12,18 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
         return default_data_dir(mode);
     };
     let data = whole(given)?;
+    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
+    if let Some((link, to)) = data
+        .ancestors()
+        .filter(leads_nowhere)
+        .find_map(|dir| Some((dir, dir.read_link().ok()?)))
+    {
+        return Err(format!(
+            "{} is a link to {}, which is not there: is its disk mounted?",
+            link.display(),
+            to.display()
+        ));
+    }
     let has_data = |dir: &Path| dir.join("format").exists();
     let beneath = ["server", "worker"].map(|name| data.join(name));
     match beneath.iter().find(|place| has_data(place)) {

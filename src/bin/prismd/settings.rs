@@ -16,6 +16,7 @@ use crate::places::{beside, data_dir, default_data_dirs};
 
 /// Where the API listens unless said otherwise.
 const API: &str = "127.0.0.1:8008";
+const HOW_TO_START: &str = "say how to start: `prismd dev` to try things, or `prismd --bootstrap` for a server that keeps its state, `prismd --join=SERVER:4200` for another server of a cluster, or `prismd --role=worker --join=SERVER:4200` to run work for one; `prismd --help` shows all";
 
 impl Args {
     /// Whether the command line or the environment says how to begin, which counts above `bootstrap` of the file.
@@ -33,16 +34,39 @@ impl Args {
         let worker = role.as_deref() == Some("worker");
         let join = self.join.as_deref().or(file.join.as_deref());
         let named = self.data_dir.clone().or(file.data_dir.clone());
-        let data = (named.is_some() || worker).then(|| data_dir(named, Mode::Worker).ok());
-        let was = data
-            .flatten()
-            .and_then(|data| prism_node::started_as(&data));
+        let data = match named {
+            None => data_dir(None, Mode::Worker).ok().filter(|_| worker),
+            named => Some(data_dir(named, Mode::Worker)?),
+        };
+        let was = data.as_deref().and_then(prism_node::started_as);
         let begins = self.command.is_some() || bootstrap;
-        let mode = match (self.bootstrap_expect.or(file.bootstrap_expect), was) {
+        // A founder is replaced by a machine with the same settings, and a token of the cluster that is there by now.
+        let token_file = self.token_file.as_ref().or(file.token_file.as_ref());
+        let has_join_token = || {
+            token_file.is_some_and(|path| {
+                path.is_file() && matches!(token::<prism_node::JoinToken>(path), Ok(Some(_)))
+            })
+        };
+        let expected = self
+            .bootstrap_expect
+            .or(file.bootstrap_expect)
+            .filter(|_| !has_join_token());
+        let mode = match (expected, was) {
             (Some(n), _) => expect_mode(n, begins || worker, join.is_some())?,
             (None, Some(StartedAs::Worker)) if !begins && role.is_none() => Mode::Worker,
             (None, Some(StartedAs::Server)) if !begins && !worker && join.is_none() => {
                 Mode::Bootstrap
+            }
+            (None, None)
+                if !begins
+                    && !worker
+                    && join.is_none()
+                    && let Some(data) = &data =>
+            {
+                return Err(format!(
+                    "{} has no data to go on with; if no disk is missing there, {HOW_TO_START}",
+                    data.display()
+                ));
             }
             (None, _) => mode(self.command.as_ref(), bootstrap, worker, join.is_some())?,
         };
@@ -214,7 +238,10 @@ impl Settings {
             None => File::default(),
         };
         let (mode, servers) = args.how(&file)?;
-        let expected = args.bootstrap_expect.or(file.bootstrap_expect);
+        let expected = args
+            .bootstrap_expect
+            .or(file.bootstrap_expect)
+            .filter(|_| mode == Mode::Expect);
         let strict_join = args.strict_join || file.strict_join.unwrap_or(false);
         strict(strict_join, mode)?;
         let token_file = args.token_file.or(file.token_file);
@@ -320,7 +347,7 @@ fn mode(verb: Option<&Verb>, bootstrap: bool, worker: bool, joins: bool) -> Resu
         (Some(Verb::Dev), false) => Ok(Mode::Dev),
         (None, true) => Ok(Mode::Bootstrap),
         (Some(Verb::Dev), true) => Err("`dev` and --bootstrap exclude each other: `prismd dev` is for trying things, `prismd --bootstrap` keeps its work".to_owned()),
-        (None, false) => Err("say how to start: `prismd dev` to try things, or `prismd --bootstrap` for a server that keeps its state, `prismd --join=SERVER:4200` for another server of a cluster, or `prismd --role=worker --join=SERVER:4200` to run work for one; `prismd --help` shows all".to_owned()),
+        (None, false) => Err(HOW_TO_START.to_owned()),
     }
 }
 

@@ -10,16 +10,16 @@ use std::path::Path;
 const OWN: &[(&str, &str)] = &[
     (
         "passwd",
-        "root:x:0:0:root:/root:/bin/sh\nuser:x:900:900::/home/user:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
+        "root:x:0:0:root:/root:/bin/sh\nwww-data:x:33:33::/var/www:/usr/sbin/nologin\nuser:x:900:900::/home/user:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
     ),
     (
         "group",
-        "root:x:0:\ntty:x:5:\nusers:x:100:\nuser:x:900:\nnogroup:x:65534:\n",
+        "root:x:0:\ntty:x:5:\nsudo:x:27:\nwww-data:x:33:\nusers:x:100:\nuser:x:900:\nnogroup:x:65534:\n",
     ),
     // Nobody has a password. `su` wants to find that, and the limits that it is to set.
     (
         "shadow",
-        "root:*:19000:0:99999:7:::\nuser:*:19000:0:99999:7:::\nnobody:*:19000:0:99999:7:::\n",
+        "root:*:19000:0:99999:7:::\nwww-data:*:19000:0:99999:7:::\nuser:*:19000:0:99999:7:::\nnobody:*:19000:0:99999:7:::\n",
     ),
     ("security/limits.conf", ""),
     ("hosts", "127.0.0.1 localhost\n::1 localhost\n"),
@@ -109,7 +109,7 @@ impl Stamp {
 
 /// Fills it from the host's.
 pub fn fill(etc: &Path) -> io::Result<()> {
-    for dir in ["security", "nginx"] {
+    for dir in ["security", "nginx", "sudoers.d"] {
         fs::create_dir(etc.join(dir))?;
         fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
     }

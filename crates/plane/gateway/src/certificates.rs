@@ -184,12 +184,6 @@ pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
             "the root is being changed already; nothing was changed: see how far it is with prismctl ca status",
         ));
     }
-    if !app.control.read(|s| s.members().next().is_some()).await {
-        return Err(Refusal::new(
-            Reason::Unsupported,
-            "no member can come to this server: it was started without --serf",
-        ));
-    }
     let authority = authority(app)?;
     let (old, new) = (authority.root()?, authority.next_root().await?);
     let begin = Command::Rotate {

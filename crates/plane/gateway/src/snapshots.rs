@@ -1,5 +1,6 @@
 //! Snapshots. Each lies on the node where it was taken, and belongs to the namespace of its sandbox.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use prism_link::{NodeError, NodeService, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{State, Subject};
 use prism_types::{Name, NodeId, NodeState, Reason};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -221,6 +223,11 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
                 }
             }
         };
+        // The name is taken only once the snapshot is there.
+        let _turn = match &name {
+            Some(name) => Some(app.snapshot_names.turn(&sandbox.spec.namespace, name).await),
+            None => None,
+        };
         if let Some(name) = &name
             && seen(app, &ask).await.0.iter().any(|s| {
                 is_called(
@@ -250,4 +257,23 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     };
     let json = app.replays.once(ask.key.as_ref(), take).await?;
     Ok(answer::of("application/json", json))
+}
+
+/// Names under which a snapshot is being taken, by namespace.
+#[derive(Debug, Default)]
+pub(crate) struct NamesInUse(Mutex<BTreeMap<(Name, Name), Turn>>);
+
+type Turn = Arc<Mutex<()>>;
+
+impl NamesInUse {
+    async fn turn(&self, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
+        let mut all = self.0.lock().await;
+        all.retain(|_, held| Arc::strong_count(held) > 1);
+        let one = all
+            .entry((namespace.clone(), name.clone()))
+            .or_default()
+            .clone();
+        drop(all);
+        one.lock_owned().await
+    }
 }

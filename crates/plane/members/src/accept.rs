@@ -32,6 +32,9 @@ pub const UNKNOWN: usize = 1_024;
 /// How long nobody is accepted after the system has refused to.
 const BREATH: Duration = Duration::from_millis(50);
 
+/// How long a server that is taken out still gets answers of the API: it may have handed on the very request for that.
+const LAST_ANSWER: Duration = Duration::from_secs(1);
+
 /// Those who are not known yet, in the order in which they came.
 #[derive(Default)]
 struct Hall(Mutex<BTreeMap<u64, CancellationToken>>);
@@ -180,8 +183,8 @@ async fn welcome(
         Purpose::Raft | Purpose::Api => {
             drop(place);
             let hook = match purpose {
-                Purpose::Raft => listener.links.raft.clone(),
-                _ => listener.links.api.clone(),
+                Purpose::Raft => (listener.links.raft.clone(), Duration::ZERO),
+                _ => (listener.links.api.clone(), LAST_ANSWER),
             };
             Box::pin(linked(stream, &listener, hook, &stop)).await
         }
@@ -339,15 +342,19 @@ async fn cohort(
 async fn linked(
     stream: TlsStream<TcpStream>,
     listener: &ClusterListener,
-    hook: Option<Hook>,
+    (hook, grace): (Option<Hook>, Duration),
     stop: &CancellationToken,
 ) -> Result<(), Ended> {
     let connection = listener.connections.enter(peer(&stream)?, &listener.trust);
     let connection = connection.map_err(|why| Ended::Refused(why.kind(), io::Error::other(why)))?;
     let hook = hook.ok_or_else(|| over("this server is alone"))?;
+    let sent_away = async {
+        connection.leave.cancelled().await;
+        tokio::time::sleep(grace).await;
+    };
     let served = tokio::select! {
         served = hook(stream) => served,
-        () = connection.leave.cancelled() => Ok(()),
+        () = sent_away => Ok(()),
         () = stop.cancelled() => Ok(()),
     };
     served.map_err(|error| match error.kind() {

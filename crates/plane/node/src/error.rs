@@ -213,6 +213,9 @@ impl NodeError {
             Self::Newer(_) | Self::Store(OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
             }
+            Self::Store(OpenError::Io { .. }) => {
+                "see that the disk is mounted, writable for this account and has room"
+            }
             Self::Store(OpenError::Locked { .. }) => {
                 "prismctl info, or another directory: --data-dir DIR"
             }
@@ -265,7 +268,7 @@ impl NodeError {
                 "leave --name out: the machine may have another name than its node"
             }
             Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => {
-                "do as it says, and start it again with the same token"
+                "do as it says, and start it again"
             }
             Self::Member(_) | Self::NoToken => {
                 "on a server: prismctl server join-token; then start this with --token-file FILE"

@@ -279,6 +279,11 @@ async fn keep_session(
             Some(Err(why)) => {
                 if std::mem::replace(&mut told, why.to_string()) != told {
                     tracing::warn!(%why, "no session with a server; what runs goes on, and it is tried again");
+                    if told.contains(&prism_identity::NotTrusted::Stranger.to_string()) {
+                        tracing::warn!(
+                            "if the root was changed while this node was away, start it with a new --token-file"
+                        );
+                    }
                 }
             }
         }

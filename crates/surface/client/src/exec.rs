@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use bytes::Bytes;
 use prism_api::{ExecBody, ExecEvent, ExecView, ExitView, Page, SignalBody, Stream, TtySize};
+use prism_types::Reason;
 
 use crate::sandboxes::sandbox;
 use crate::stream::{ByteStream, Lines};
@@ -176,6 +177,9 @@ impl Sandboxes<'_> {
     }
 }
 
+/// How long its node is waited for: it is given up before that.
+const NODE_BACK: std::time::Duration = std::time::Duration::from_secs(20);
+
 impl ExecStream {
     /// The exec's id, for input and signals.
     pub fn id(&self) -> &str {
@@ -189,6 +193,12 @@ impl ExecStream {
     pub async fn next(&mut self) -> Result<Option<ExecOutput>> {
         while !self.over {
             match self.lines.next().await {
+                // Its node begins a new session, after a restart or with another leader.
+                Ok(Some(ExecEvent {
+                    error: Some(why), ..
+                })) if why.reason == Reason::Lost && self.resumes < RESUMES_MAX => {
+                    self.resume(why.message).await?
+                }
                 Ok(Some(event)) => {
                     if let Some(output) = self.take(event)? {
                         return Ok(Some(output));
@@ -259,7 +269,15 @@ impl ExecStream {
         if self.resumes > RESUMES_MAX {
             return Err(self.client.lost(self.body.id.clone(), why));
         }
-        let again = open(&self.client, &self.sandbox, &self.body, self.attached).await;
+        let began = std::time::Instant::now();
+        let again = loop {
+            match open(&self.client, &self.sandbox, &self.body, self.attached).await {
+                Err(e) if e.reason() == Some(Reason::Lost) && began.elapsed() < NODE_BACK => {
+                    tokio::time::sleep(NODE_BACK / 100).await
+                }
+                again => break again,
+            }
+        };
         self.lines = again.map_err(|e| match e {
             // Of this attempt nothing was sent. The first was, and its program may run on.
             ClientError::Unreachable { why, .. } => self.client.lost(self.body.id.clone(), why),

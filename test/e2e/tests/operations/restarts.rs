@@ -40,15 +40,13 @@ $(sed -n 's/.*make one with: //p' s1.out); prismctl info"#);
 
 #[test]
 fn a_new_root_locks_out_neither_who_asked_nor_the_servers_own_machine() {
-    run(
-        r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0 --serf="$(address)"
+    run(r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0
 mkdir laptop; cp -r s1/prism laptop/
 on laptop events --follow > events & soon test -s events
 on laptop ca rotate
 soon says '^changed' on laptop ca status; soon on s1 info
 same "$(grep pin laptop/prism/contexts.toml)" "$(grep pin s1/prism/contexts.toml)"
-halt s1; start s1 --api=https://127.0.0.1:0; works s1; soon grep job.completed events"#,
-    );
+halt s1; start s1 --api=https://127.0.0.1:0; works s1; soon grep job.completed events"#);
 }
 
 #[test]
@@ -65,4 +63,18 @@ fn a_watched_list_has_no_control_sequences_on_a_dumb_terminal() {
     run(r#"first
 XDG_CONFIG_HOME=$PWD/s1 TERM=dumb script -fqec 'prismctl node ls --watch' seen > /dev/null &
 soon grep HEALTHY seen; lacks $'\e' cat seen"#);
+}
+
+#[test]
+fn input_that_a_crash_cuts_arrives_whole_or_ends_with_an_error() {
+    run(r#"first; on s1 sandbox create --name box
+head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
+soon grep begun counted; crash s1; serve s1
+if wait $fed; then grep 104857600 counted; else grep 'only a part' said; fi"#);
+}
+
+#[test]
+fn a_link_to_a_disk_that_is_not_there_is_named() {
+    run(r#"ln -s disk/prism link
+for how in '' --bootstrap; do fails 'is its disk mounted' prismd --data-dir=link/server $how; done"#);
 }

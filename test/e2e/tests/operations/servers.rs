@@ -73,3 +73,14 @@ says '^mars ' on s1 peer ls; healthy s1 mars
 servers s1 s2; halt s1
 fails 'has joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"#);
 }
+
+#[test]
+fn a_follower_is_taken_out_from_its_own_machine() {
+    on_both_stores(r#"first; servers s1 s2; on s2 peer rm s2; works s1"#);
+}
+
+#[test]
+fn a_server_with_the_flags_of_a_founder_joins_with_a_join_token() {
+    run(r#"first; on s1 server join-token --role server > token
+serve s2 --bootstrap-expect=3 --name=s2 --join="$(door s1)" --serf="$(address)" --token-file=token; healthy s2 s2"#);
+}

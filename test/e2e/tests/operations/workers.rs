@@ -46,3 +46,13 @@ prismd --role=worker --join="$(door s1)" --token-file=token > worker.out & soon 
 prismctl run -- true
 prismctl context rm local; fails 'no context' prismctl context use local"#);
 }
+
+#[test]
+fn a_command_in_a_sandbox_goes_on_through_a_restart_of_its_worker_and_a_new_server() {
+    run(
+        r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box
+on s1 sandbox exec box -- sh -c 'echo one; until [ -e go ]; do sleep 0.1; done; echo two; exit 7' > said & waits=$!
+soon grep one said; halt w1; start w1; servers s1 s2
+soon on s1 sandbox exec box -- touch go; ends 7 wait $waits; same "$(xargs < said)" 'one two'"#,
+    );
+}

@@ -85,3 +85,20 @@ fn archives_travel_by_http_and_changes_are_audited() {
         assert!(events.contains(action), "{action}: {events}");
     }
 }
+
+#[test]
+fn a_clash_of_names_is_told_and_the_rest_is_copied() {
+    with_box(
+        r#"mkdir -p p/z; echo file > p/data; echo in > p/z/in; inside 'mkdir -p p/data p/z; touch p/data/x; echo out > p/z/out'
+fails p/data sb cp box:p .; fails p/data sb cp p box:
+same "$(cat p/z/out) $(inside 'cat p/z/in')" 'out in'"#,
+    );
+}
+
+#[test]
+fn folders_on_the_way_belong_to_the_owner_of_theirs() {
+    with_box(
+        r#"inside 'mkdir home; chown 900 home || true'; touch f; sb cp f box:home/.config/app/
+same "$(inside 'find home -printf "%U\\n" | sort -u | wc -l')" 1"#,
+    );
+}

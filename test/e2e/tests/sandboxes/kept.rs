@@ -140,3 +140,12 @@ prismctl job get long | grep -E 'COMPLETED|RUNNING|QUEUED'",
         server.place.data().display()
     ));
 }
+
+#[test]
+fn of_two_snapshots_at_once_one_gets_the_name() {
+    with_box(
+        r#"inside 'head -c 20M /dev/urandom > big'
+sb snapshot box --name base & sb snapshot box --name base & wait
+same "$(sb snapshot --ls | grep -c base)" 1"#,
+    );
+}

@@ -222,7 +222,7 @@ fn a_search_that_learns_repeats_no_point_after_its_file_was_sorted() {
     Place::new().bash(r#"file() { printf 'sweep: s\ncommand: [echo, "{\\"acc\\": {x}}"]\nobjective: {maximize: acc}\nspace: {%s}\nsearch: {bayes: %s}\n' "$@" > s.yaml; }
 file 'x: [1, 2, 3, 4], a: [p, q, r]' 8; prismctl run s.yaml
 file 'a: [p, q, r], x: [1, 2, 3, 4]' 12; prismctl run s.yaml -o json > all
-same "$(python3 -c 'import json; print(len({(b["point"]["x"], b["point"]["a"]) for b in json.load(open("all"))["beams"]}))')" 12"#);
+same "$(python3 -c 'import json; print(len({(b["point"]["x"], b["point"]["a"]) for b in json.load(open("all"))["completed"]}))')" 12"#);
 }
 
 #[test]
@@ -233,4 +233,24 @@ prismctl job submit --name next --after s --wait -- echo '{s.best.prompt}'
 same "$(prismctl job logs next)" 'a {index} {other}'
 printf 'sweep: t\nafter: [s]\ncommand: "true"\nspace: {p: "{s.best.prompt}", seed: [1, 2]}\n' > t.yaml
 fails 'in the command or in env' prismctl run t.yaml"#);
+}
+
+#[test]
+fn a_value_that_fails_is_taken_out_of_a_search_that_learns() {
+    let place = Place::new();
+    let file = |values: &str, points: u32| {
+        written(
+            &place,
+            "[ $X != 64 ] && say acc $X",
+            &format!("space: {{x: {values}, y: {{uniform: [0, 1]}}}}\nsearch: {{bayes: {points}}}"),
+        )
+    };
+    run(&place, &file("[64]", 2), 1);
+    place
+        .ctl(&["sweep", "extend", "s", &file("[16, 32]", 3)])
+        .expect(0);
+    assert_eq!(
+        each(&run(&place, &file("[16, 32]", 4), 0), "/status"),
+        json!(["cancelled", "cancelled", "done", "done"])
+    );
 }

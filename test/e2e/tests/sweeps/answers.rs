@@ -133,3 +133,18 @@ fn nested_fields_are_columns_and_a_best_that_was_stopped_is_told_as_such() {
         told.stderr
     );
 }
+
+#[test]
+fn a_beam_that_names_the_metric_otherwise_is_told_beside_the_best() {
+    for order in ["[acc, Acc]", "[Acc, acc]"] {
+        let place = Place::new();
+        let file = written(
+            &place,
+            "say $X 1",
+            &format!("concurrency: 1\nspace: {{x: {order}}}"),
+        );
+        let said = place.ctl(&["run", &file]).expect(0);
+        let said = said.stdout + &said.stderr;
+        assert!(said.contains("did you mean Acc?"), "{said}");
+    }
+}

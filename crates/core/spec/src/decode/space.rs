@@ -91,12 +91,24 @@ impl Parameters {
                     quoted(&name)
                 )));
             }
-            let among = if c.is_list() {
+            let mut among = if c.is_list() {
                 listed(&c)?
             } else {
                 vec![value(&c)?]
             };
             if let Some((_, other)) = self.space.iter().find(|(known, _)| *known == name) {
+                if let Dimension::Choice(all) = other {
+                    // `0.01` means the `1e-2` of the list.
+                    for one in among.iter_mut().filter(|one| !all.contains(one)) {
+                        let is_same = |known: &&String| {
+                            format!("{known}{one}").contains(['e', 'E'])
+                                && known.parse::<f64>().is_ok_and(|n| one.parse() == Ok(n))
+                        };
+                        if let Some(known) = all.iter().find(is_same) {
+                            one.clone_from(known);
+                        }
+                    }
+                }
                 let has = |one: &String| {
                     other
                         .unit_of(one)

@@ -6,7 +6,7 @@ use super::listing::Listing;
 use super::{Condition, Method, Plan};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
-use crate::values::identity;
+use crate::values::{get, identity, values};
 
 /// What becomes of points that a sweep has and the file that extends it has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,6 +127,28 @@ impl JobSpec {
                 .is_some_and(|row| work.learns() || own.contains(&identity(&row.point)))
         };
         (0..self.task_count()).filter(has).collect()
+    }
+
+    /// Whether each value of a point that was chosen is one of its space, its list or an `else`.
+    pub fn can_have(&self, point: &str) -> bool {
+        let Some((work, plan)) = self.sweep().and_then(|work| Some((work, work.plan()?))) else {
+            return true;
+        };
+        let point = values(point);
+        work.space.iter().all(|(name, dimension)| {
+            let Some(value) = get(&point, name) else {
+                return true;
+            };
+            // A number is rounded when it is written.
+            dimension
+                .unit_of(value)
+                .is_some_and(|unit| (-1e-3..=1.001).contains(&unit))
+                || plan.unmet(name, &point).is_some()
+                || plan
+                    .given
+                    .iter()
+                    .any(|given| get(&values(given), name) == Some(value))
+        })
     }
 
     /// What `file` says, with this plan, and where this one is found and waits.

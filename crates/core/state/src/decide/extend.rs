@@ -39,8 +39,20 @@ pub(super) fn extend(
         });
     }
     let mut draft = JobDraft::new(&grown);
-    let again = again(&draft, &known.spec, incomplete)?;
-    for index in &incomplete.dropped {
+    let mut again = again(&draft, &known.spec, incomplete)?;
+    // Of a search that learns only the state knows the points.
+    let is_outside = |index: &u32| {
+        known
+            .chosen(*index)
+            .is_some_and(|chosen| !to.spec.can_have(&chosen.point))
+    };
+    again.retain(|index| !is_outside(index));
+    let outside = draft
+        .tasks_in(&[TaskState::Failed])
+        .into_iter()
+        .filter(is_outside)
+        .collect::<Vec<_>>();
+    for index in incomplete.dropped.iter().chain(&outside) {
         if let Some(cell) = draft
             .cell(*index)
             .filter(|cell| cell.state == TaskState::Failed)

@@ -207,8 +207,8 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
         return Err(Rejection::new(
             Reason::Unauthenticated,
             format!(
-                "join token {} is used up; make another with prismctl server join-token",
-                token.id
+                "join token {} is used up; make another with prismctl server join-token --role {}",
+                token.id, join.role
             ),
         ));
     }
@@ -242,15 +242,18 @@ fn allowed<'a>(d: &Draft<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Reject
     let Some(token) = token.filter(|token| token.hash == join.hash) else {
         return Err(Rejection::new(
             Reason::Unauthenticated,
-            "there is no such join token, or it was revoked or has expired; make one with prismctl server join-token",
+            format!(
+                "there is no such join token, or it was revoked or has expired; make one with prismctl server join-token --role {}",
+                join.role
+            ),
         ));
     };
     if token.expires <= d.now {
         return Err(Rejection::new(
             Reason::Unauthenticated,
             format!(
-                "join token {} has expired; make another with prismctl server join-token",
-                token.id
+                "join token {} has expired; make another with prismctl server join-token --role {}",
+                token.id, join.role
             ),
         ));
     }

@@ -7,12 +7,15 @@ use prism_types::{JobId, TaskState};
 use serde_json::Value;
 
 use super::draft::Draft;
+use super::finish::DOUBT;
 use super::job_draft::JobDraft;
 use crate::sweep::compare;
 use crate::{Best, ResultRecord, Subject};
 
 /// How a sweep tells that its metric has not come yet.
 pub(super) const NO_BEST: &str = "no best yet: ";
+/// How it tells of a beam that has no such field.
+const PRINTED: &str = "it printed";
 /// Fields of a result that are named where the metric is not among them.
 const NAMED_MAX: usize = 8;
 
@@ -63,9 +66,16 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     let is_for_later = was_stopped && sweep.watched().is_some_and(|(m, _)| m != objective.metric);
     let has_best = job.sweep().is_some_and(|s| s.best.is_some());
     let said = &job.record().message;
-    if !has_best && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
+    // Beside a best, one that has no such field at all may be the true best under another name.
+    let is_news = !has_best || !(has_diverged || was_stopped);
+    if is_news && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
         let printed = printed(&object, &objective.metric);
-        let message = format!("{NO_BEST}beam {index} is over, but {printed}");
+        let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
+        let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
+        let message = format!(
+            "{}beam {index}{runner} is over, but {printed}",
+            if has_best { DOUBT } else { NO_BEST }
+        );
         job.record_mut().message.clone_from(&message);
         d.event("sweep.no_metric", Subject::Job(id), None, message);
     }
@@ -82,7 +92,11 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
         });
     if better {
         if job.record().cancel.is_none() && job.record().message.starts_with(NO_BEST) {
-            job.record_mut().message.clear();
+            let message = &mut job.record_mut().message;
+            *message = match message.contains(PRINTED) {
+                true => message.replacen(NO_BEST, DOUBT, 1),
+                false => String::new(),
+            };
         }
         job.sweep_mut().best = Some(new);
     }
@@ -92,7 +106,7 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
 fn printed(result: &Value, metric: &str) -> String {
     let Value::Object(fields) = result else {
         return format!(
-            "it printed no JSON line with {metric}: an object on a line of its own, on standard output"
+            "{PRINTED} no JSON line with {metric}: an object on a line of its own, on standard output"
         );
     };
     if let Some(value) = fields.get(metric) {
@@ -103,7 +117,7 @@ fn printed(result: &Value, metric: &str) -> String {
     let near = prism_spec::nearest_metric(metric, result);
     let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
     let named: Vec<&str> = names().take(NAMED_MAX).collect();
-    format!("it printed {}, and no {metric}{near}", named.join(", "))
+    format!("{PRINTED} {}, and no {metric}{near}", named.join(", "))
 }
 
 /// Says how the time of a sweep's beams can be what they have, and not a limit that fails them.

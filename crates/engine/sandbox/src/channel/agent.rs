@@ -111,7 +111,7 @@ fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
         }
         Endpoint::Unpack(path) => through(move |mut node| {
             let path = fs::canonicalize(&path).unwrap_or_else(|_| Path::new(&path).to_owned());
-            transfer::unpack(
+            let copied = transfer::unpack(
                 &node,
                 Target {
                     path,
@@ -120,7 +120,12 @@ fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
                 },
             )?;
             // Archives are padded behind their end.
-            io::copy(&mut node, &mut io::sink()).map(drop)
+            io::copy(&mut node, &mut io::sink())?;
+            copied.clash.map_or(Ok(()), |why| {
+                Err(io::Error::other(format!(
+                    "{why}; all that has no such clash was copied"
+                )))
+            })
         }),
     }
 }

@@ -36,6 +36,8 @@ pub struct Copied {
     pub left_out: Vec<String>,
     /// What should have been copied and was not, each with its cause.
     pub failed: Vec<String>,
+    /// The first of those whose name is taken at the target by another kind of thing: the sender knows nothing of it.
+    pub clash: Option<String>,
 }
 
 /// The error with the path that it is about.

@@ -20,19 +20,39 @@ pub(super) struct Place {
     beside: Option<String>,
 }
 
+/// Opens a folder beneath another, and makes what is missing on the way.
+pub(super) fn descend(mut dir: OwnedFd, path: &Path, inherits_owner: bool) -> io::Result<OwnedFd> {
+    for name in path {
+        let open = |dir: &OwnedFd| at::openat(dir, name, FOLDER | OFlags::PATH, Mode::empty());
+        dir = match open(&dir) {
+            Err(Errno::NOENT) => {
+                let new = Place {
+                    dir,
+                    name: name.to_owned(),
+                    beside: None,
+                };
+                match at::mkdirat(&new.dir, name, Mode::from_raw_mode(0o755)) {
+                    Ok(()) if inherits_owner => new.own_like(&at::fstat(&new.dir)?),
+                    // Another copy may have made it meanwhile.
+                    Ok(()) | Err(Errno::EXIST) => {}
+                    Err(e) => return Err(e.into()),
+                }
+                open(&new.dir)?
+            }
+            found => found?,
+        };
+    }
+    Ok(dir)
+}
+
 impl Place {
     /// That of a path of plain names beneath `top`; folders on the way are made.
-    pub(super) fn of(top: &OwnedFd, path: &Path) -> io::Result<Self> {
-        let mut dir = top.try_clone()?;
-        for name in path.parent().into_iter().flatten() {
-            let open = |dir: &OwnedFd| at::openat(dir, name, FOLDER | OFlags::PATH, Mode::empty());
-            dir = match open(&dir) {
-                Err(Errno::NOENT) => {
-                    at::mkdirat(&dir, name, Mode::from_raw_mode(0o755)).and_then(|()| open(&dir))?
-                }
-                found => found?,
-            };
-        }
+    pub(super) fn of(top: &OwnedFd, path: &Path, inherits_owner: bool) -> io::Result<Self> {
+        let dir = descend(
+            top.try_clone()?,
+            path.parent().unwrap_or(Path::new("")),
+            inherits_owner,
+        )?;
         let name = path.file_name().unwrap_or(OsStr::new(".")).to_owned();
         Ok(Self {
             dir,

@@ -1,7 +1,7 @@
 //! The receiving side. Names come from a sandbox, so none leads out of the target, and each file is there whole or not at all.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Permissions};
+use std::fs::{File, Permissions};
 use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags};
 use tar::{Archive, Entry, EntryType};
 
-use super::place::Place;
+use super::place::{Place, descend};
 use super::{Copied, FAILED, LEFT_OUT, SEVERAL, TORN, about};
 
 /// Where an archive goes.
@@ -41,6 +41,7 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
         folders: Vec::new(),
         copied: Copied::default(),
     };
+    let mut clashed: Option<PathBuf> = None;
     for entry in archive.entries()? {
         let mut entry = entry?;
         if entry.header().entry_type().is_pax_global_extensions() {
@@ -49,8 +50,18 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
         }
         to.commit()?;
         let path = to.path_of(&entry.path()?)?;
-        to.entry(&mut entry, &path)
-            .map_err(|e| about(&to.folder().join(&path), e))?;
+        if clashed.as_ref().is_some_and(|top| path.starts_with(top)) {
+            continue;
+        }
+        match to.entry(&mut entry, &path) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && to.top.is_some() => {
+                let why = about(&to.folder().join(&path), e).to_string();
+                to.copied.clash.get_or_insert(why.clone());
+                to.copied.failed.push(why);
+                clashed = Some(path);
+            }
+            done => done.map_err(|e| about(&to.folder().join(&path), e))?,
+        }
     }
     to.commit()?;
     for (path, mode, time) in std::mem::take(&mut to.folders).iter().rev() {
@@ -165,15 +176,24 @@ impl Unpacker {
         let top = match self.top.take() {
             Some(top) => top,
             None => {
-                fs::create_dir_all(self.folder())?;
-                at::open(
-                    self.folder(),
+                let folder = std::path::absolute(self.folder())?;
+                let there = folder
+                    .ancestors()
+                    .find(|dir| dir.exists())
+                    .unwrap_or(&folder);
+                let top = at::open(
+                    there,
                     OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
                     Mode::empty(),
+                )?;
+                descend(
+                    top,
+                    folder.strip_prefix(there).map_err(io::Error::other)?,
+                    self.target.inherits_owner,
                 )?
             }
         };
-        Place::of(self.top.insert(top), path)
+        Place::of(self.top.insert(top), path, self.target.inherits_owner)
     }
 
     fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
@@ -193,7 +213,10 @@ impl Unpacker {
                 self.folders.push((path.to_owned(), mode & 0o1777, time));
             }
             _ if !matches!(kind, None | Some(FileType::RegularFile | FileType::Symlink)) => {
-                return Err(io::Error::other("a folder, device or pipe has that name"));
+                return Err(io::Error::new(
+                    io::ErrorKind::AlreadyExists,
+                    "a folder, device or pipe has that name",
+                ));
             }
             EntryType::Symlink => place.make(|dir, name| at::symlinkat(&link, dir, name))?,
             EntryType::Link => {

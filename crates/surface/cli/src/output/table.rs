@@ -45,9 +45,14 @@ impl Table {
     /// A table whose headers are known only when it runs.
     pub fn with(columns: impl IntoIterator<Item = (String, Column)>) -> Self {
         let (names, columns): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
+        // Parameters `n` and `N` are two columns, and must be told apart.
+        let has_twin = |n: &String| names.iter().any(|m| m != n && m.eq_ignore_ascii_case(n));
         let head = names
             .iter()
-            .map(|n| text::escape(n).to_uppercase())
+            .map(|n| match has_twin(n) {
+                true => text::escape(n).to_string(),
+                false => text::escape(n).to_uppercase(),
+            })
             .collect();
         Self {
             columns,

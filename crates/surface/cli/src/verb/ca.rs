@@ -176,7 +176,8 @@ fn status(answer: &Value, out: &Out) -> Result<(), Failure> {
     let ca: CaView = typed(answer)?;
     let now = now();
     out.print(&format!("cluster   {}\n", ca.cluster))?;
-    if let Some(root) = &ca.root {
+    let changing = ca.rotation.as_ref().filter(|r| r.ended.is_none());
+    if let Some(root) = changing.map(|r| &r.old_root).or(ca.root.as_ref()) {
         out.print(&format!("root      {root}\n"))?;
     }
     if let Some(issuer) = &ca.issuer {

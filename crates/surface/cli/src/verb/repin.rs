@@ -9,7 +9,7 @@ use crate::output::Out;
 use crate::server::Server;
 
 /// How long a server may take to show the new root, and how often it is tried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Gives the new pin to every context that has the old one, once this server shows it.

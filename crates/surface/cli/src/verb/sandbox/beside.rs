@@ -41,13 +41,30 @@ impl Beside<'_> {
             loop {
                 let piece = pieces.recv().await;
                 let last = piece.is_none();
-                // A command that ended or closed its input takes no more; its exit tells the rest.
-                if self.feed(piece.unwrap_or_default(), last).await.is_err() || last {
-                    break;
+                match self.feed(piece.unwrap_or_default(), last).await {
+                    // Whoever types sees what has arrived.
+                    Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
+                        return self.input_lost().await;
+                    }
+                    // A command that ended or closed its input takes no more; its exit tells the rest.
+                    Err(e) if e.outcome() != Outcome::Unknown => break,
+                    _ if last => break,
+                    _ => {}
                 }
             }
         }
         std::future::pending().await
+    }
+
+    /// A piece may or may not have arrived. The command must not take what it has for all, so it gets no end of input.
+    async fn input_lost(&self) -> Failure {
+        let state = match self.owns && self.send("TERM").await.is_ok() {
+            true => "the command was told to end",
+            false => "the command still waits for the rest",
+        };
+
+        Failure::new(Exit::Unreachable, Fault::AnswerLost, format!("the server went away while input was on its way, and only a part has arrived; {state}"))
+.next(format!("prismctl sandbox execs {}", self.sandbox))
     }
 
     /// Sends a piece of input, for as long as it takes the command to read what it has already.
@@ -59,7 +76,8 @@ impl Beside<'_> {
                 .exec_input(self.sandbox, &self.exec, piece, last)
                 .await
             {
-                Err(e) if e.is_retryable() && e.outcome() == Outcome::NotApplied => {
+                // The end can be said twice.
+                Err(e) if e.is_retryable() && (last || e.outcome() == Outcome::NotApplied) => {
                     tokio::time::sleep(FEED_AGAIN).await;
                 }
                 fed => return fed,

@@ -19,7 +19,8 @@ impl Lifetime {
     /// One of `seconds` that begins now, and a little earlier for clocks that are behind.
     pub fn of(now: i64, seconds: i64) -> Self {
         Self {
-            from: now.saturating_sub(SLACK),
+            // A clock without a battery starts in 1970, and no earlier date can be read.
+            from: now.saturating_sub(SLACK).max(0),
             until: now.saturating_add(seconds),
         }
     }

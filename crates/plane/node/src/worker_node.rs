@@ -123,7 +123,7 @@ async fn member(
         && let Some(other) = name.take_if(|name| **name != before.name)
     {
         tracing::warn!(
-            "this node has joined as {}, and goes on under that name; to become {other} it joins anew with an empty directory",
+            "this node has joined as {}, and goes on under that name; to become {other}, or if this directory is a copy, it has to join anew with an empty one",
             before.name
         );
     }
@@ -267,6 +267,11 @@ async fn keep_session(
                 short = short % 3 + 1;
                 if began.elapsed() > GOOD {
                     (wait, short) = (SOON, 0);
+                }
+                if short == 3 {
+                    tracing::warn!(
+                        "sessions keep ending early; if another machine has a copy of this data directory, the two push each other out: stop one, and let it join with an empty directory"
+                    );
                 }
             }
             // Once, not at every attempt.

@@ -150,16 +150,22 @@ fn last(bytes: u64, read: impl Fn(usize) -> Vec<u8>) -> Last {
 
 /// Adds a metric to a result without it, from the last object of the output that has it.
 fn add_metric(result: &mut String, metric: &str, bytes: u64, read: impl Fn(usize) -> Vec<u8>) {
-    let has_it = |text: &str| {
-        let object = serde_json::from_str::<serde_json::Value>(text);
-        object.is_ok_and(|object| object.get(metric).is_some())
+    let value = |text: &str| {
+        let mut object = serde_json::from_str::<serde_json::Value>(text).ok()?;
+        object.get_mut(metric).map(serde_json::Value::take)
     };
-    if has_it(result) {
-        return;
+    if value(result).is_none()
+        && let Some(whole) = in_ends(bytes, &read, |output| {
+            prism_spec::with_metric(result, output, metric)
+        })
+    {
+        *result = whole;
     }
-    if let Some(whole) = in_ends(bytes, read, |output| {
-        prism_spec::with_metric(result, output, metric)
-    }) {
+    if value(result).is_some_and(|v| v.is_null())
+        && let Some(whole) = in_ends(bytes, &read, |output| {
+            prism_spec::with_last_measured(result, output, metric)
+        })
+    {
         *result = whole;
     }
 }

@@ -211,7 +211,11 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
     }
     let mut is_here = false;
     let done = finish(runtime()?, async {
-        let server = Server::new(&target, globals.patience(), out)?;
+        let mut server = Server::new(&target, globals.patience(), out)?;
+        // A terminal inside a sandbox takes Ctrl-C, so nobody could end such a wait.
+        if !matches!(command, Command::Sandbox { .. }) {
+            server = server.outlasting_reboots(globals);
+        }
         let done = ask(command, &server, out).await;
         if let (Err(e), Some(job), false) = (&done, &ran_here, target.named) {
             is_here = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;

@@ -35,19 +35,21 @@ impl Server {
         if let Some(name) = target
             .context
             .clone()
-            .filter(|_| target.trusted.pin.is_some())
+            .filter(|_| target.trusted.pin.is_some() || target.trusted.ca.is_some())
         {
             let api = target.api.clone();
             let read = move || {
                 let mut all = crate::context::load(&crate::context::path().ok()?).ok()?;
                 all.contexts
                     .remove(&name)
-                    .filter(|context| context.api == api)?
-                    .pin
+                    .filter(|context| context.api == api)
             };
-            // A pin that was given for this command is the only one that counts.
-            if read() == target.trusted.pin {
-                security.pin_now = Some(std::sync::Arc::new(read));
+            // A pin or a file that was given for this command is the only one that counts.
+            let trusted = &target.trusted;
+            if read().is_some_and(|own| {
+                own.pin == trusted.pin && (own.pin.is_some() || own.ca == trusted.ca)
+            }) {
+                security.pin_now = Some(std::sync::Arc::new(move || read()?.pin));
             }
         }
         let token = target.token.as_deref();
@@ -59,6 +61,21 @@ impl Server {
             verbose: out.verbose,
             is_embedded: false,
         })
+    }
+
+    /// Lets what waits or follows go on through a reboot of the server, unless a timeout was given.
+    #[must_use]
+    pub fn outlasting_reboots(mut self, globals: &crate::settings::Globals) -> Self {
+        if globals.timeout.is_none() {
+            self.client = self.client.outlasting(Duration::from_secs(600), |address| {
+                use std::io::Write;
+                let _nobody_reads = writeln!(
+                    std::io::stderr(),
+                    "{address} is away; waiting up to 10 minutes for it"
+                );
+            });
+        }
+        self
     }
 
     /// The typed client, for streams and files.

@@ -30,6 +30,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(800);
 /// Longest time that a connection may take.
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(5);
 
+/// How much longer a read waits for a server that went away, and what says so.
+type Outage = (Duration, fn(&str));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
 /// A client of one server. Cheap to clone; clones share connections.
@@ -37,6 +39,7 @@ type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 pub struct Client {
     inner: Arc<Inner>,
     namespace: Option<Arc<str>>,
+    outage: Option<Outage>,
 }
 
 #[derive(Debug)]
@@ -235,6 +238,7 @@ impl Client {
             .build(Connector::new(connector, tls));
         Ok(Self {
             namespace: None,
+            outage: None,
             inner: Arc::new(Inner {
                 pool,
                 base,
@@ -287,12 +291,20 @@ impl Client {
         self
     }
 
+    /// The same client, whose reads wait so much longer for a server that has answered and is gone. `tell` gets its address when they do.
+    #[must_use]
+    pub fn outlasting(mut self, outage: Duration, tell: fn(&str)) -> Self {
+        self.outage = Some((outage, tell));
+        self
+    }
+
     /// Sends a call until it is answered, with success or an error body.
     pub(crate) async fn send(&self, mut call: Call) -> Result<Response<Incoming>> {
         if let Some(namespace) = &self.namespace {
             call.target = call.target.within(namespace);
         }
-        let deadline = Instant::now() + self.inner.timeout + call.patience;
+        let mut deadline = Instant::now() + self.inner.timeout + call.patience;
+        let mut outage = self.outage.filter(|_| call.method == Method::GET);
         let mut pause = Duration::from_millis(20);
         // Why it is not known what became of an earlier try: then no later one says that nothing was done.
         let mut open: Option<String> = None;
@@ -312,6 +324,15 @@ impl Client {
                 Some(why) => self.after_unknown(error, &call, why),
                 None => error,
             };
+            // Before a last try that could use up the time with connecting.
+            if again
+                && matches!(error, ClientError::Unreachable { .. })
+                && Instant::now() + pause + CONNECT_MAX >= deadline
+                && let Some((more, tell)) = outage.take()
+            {
+                tell(self.address());
+                deadline += more;
+            }
             if !again || Instant::now() + pause >= deadline {
                 return Err(error);
             }

@@ -78,3 +78,16 @@ fn a_link_to_a_disk_that_is_not_there_is_named() {
     run(r#"ln -s disk/prism link
 for how in '' --bootstrap; do fails 'is its disk mounted' prismd --data-dir=link/server $how; done"#);
 }
+
+#[test]
+fn a_follower_outlasts_a_reboot_and_a_new_root_known_by_file() {
+    run(
+        r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0; on s1 ca issue ann
+for c in one two; do on laptop context add $c --api "$(sed -n 's/^prismd is ready: //p' s1.out)" --ca ann-ca.pem --token-file s1/data/token; done
+XDG_CONFIG_HOME=$PWD/laptop PRISM_TIMEOUT= prismctl events --follow > events 2> said & soon test -s events
+on laptop ca rotate; soon says '^changed' on laptop ca status
+halt s1; soon grep 'is away' said; start s1 --api=https://127.0.0.1:0
+for c in one two; do soon on laptop --context $c info; done
+works s1; soon grep job.completed events"#,
+    );
+}

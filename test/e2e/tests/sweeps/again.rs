@@ -254,3 +254,28 @@ fn a_value_that_fails_is_taken_out_of_a_search_that_learns() {
         json!(["cancelled", "cancelled", "done", "done"])
     );
 }
+
+#[test]
+fn a_bayesian_search_over_shifted_values_runs_the_new_ones() {
+    let place = Place::new();
+    let file = |values| {
+        written(
+            &place,
+            "say acc $X",
+            &format!("space: {{x: {values}}}\nsearch: {{bayes: 3}}"),
+        )
+    };
+    place.ctl(&["run", &file("[1, 2, 3]")]).expect(0);
+    place
+        .ctl(&["sweep", "extend", "s", &file("[3, 4, 5]")])
+        .expect(0);
+    let told = place.ctl(&["sweep", "get", "s", "-o", "csv"]).expect(0);
+    let mut tried: Vec<_> = told
+        .stdout
+        .lines()
+        .skip(1)
+        .filter_map(|row| row.split(',').nth(1))
+        .collect();
+    tried.sort_unstable();
+    assert_eq!(tried, ["1", "2", "3", "4", "5"]);
+}

@@ -148,3 +148,14 @@ fn a_beam_that_names_the_metric_otherwise_is_told_beside_the_best() {
         assert!(said.contains("did you mean Acc?"), "{said}");
     }
 }
+
+#[test]
+fn null_between_measurements_is_a_gap_and_otherwise_no_value() {
+    let place = Place::new();
+    let space = "space: {x: ['1', 'null 2 null', '3 null', 'null 4 NaN null']}";
+    let file = written(&place, "for v in $X; do say acc $v; done", space);
+    let said = place.ctl(&["run", &file]).expect(0);
+    let said = said.stdout + &said.stderr;
+    assert!(said.contains("best acc=2"), "{said}");
+    assert!(said.contains("2 diverged or without a value"), "{said}");
+}

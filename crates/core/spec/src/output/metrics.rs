@@ -23,6 +23,10 @@ pub struct MetricScanner {
     /// Inside of a line that is too long.
     skipping: bool,
     steps: u32,
+    /// Whether the last line with the metric had `null` for it.
+    is_in_gap: bool,
+    /// Whether a number has ever followed such a line.
+    has_gaps: bool,
 }
 
 impl MetricScanner {
@@ -33,6 +37,8 @@ impl MetricScanner {
             line: Vec::new(),
             skipping: false,
             steps: 0,
+            is_in_gap: false,
+            has_gaps: false,
         }
     }
 
@@ -78,9 +84,12 @@ impl MetricScanner {
         let mut read = object::read(text).ok()?;
         read.text = crate::values::lifted(read.text, &self.metric);
         let object: Value = serde_json::from_str(&read.text).ok()?;
-        object.get(&self.metric)?;
+        let is_null = object.get(&self.metric)?.is_null();
         let value = number(&object, &self.metric);
-        let value = value.or_else(|| has_diverged(text, &self.metric).then_some(f64::NAN))?;
+        let value = value.or_else(|| has_diverged(text, &self.metric).then_some(f64::NAN));
+        self.has_gaps |= self.is_in_gap && value.is_some();
+        self.is_in_gap = is_null && value.is_none();
+        let value = value?;
         self.steps = self.steps.saturating_add(1);
         let line = match read.text.len() > METRIC_LINE_MAX {
             true => serde_json::json!({ &*self.metric: value }).to_string(),
@@ -94,11 +103,29 @@ impl MetricScanner {
     }
 }
 
+/// A result with the last number of a metric, where the output ends with `null` for it and has shown before that this means "not measured".
+/// Without that sign it may be a NaN, which JavaScript and Rust write so.
+pub fn with_last_measured(result: &str, output: &[u8], metric: &str) -> Option<String> {
+    let mut scanner = MetricScanner::new(metric);
+    let last = output
+        .chunks(1 << 16)
+        .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));
+    let last = scanner.finish().or(last)?;
+    let value = serde_json::Number::from_f64(last.value)
+        .filter(|_| scanner.is_in_gap && scanner.has_gaps)?;
+    let mut all = crate::values::values(result);
+    all.iter_mut().find(|(name, _)| name == metric)?.1 = value.to_string();
+    Some(crate::values::object(&all))
+}
+
 /// Whether a metric is no number because it has left the numbers, and not because the line has none for it.
-fn has_diverged(line: &str, metric: &str) -> bool {
-    let names = ['"', '\''].map(|quote| format!("{quote}{metric}{quote}"));
-    let after = names.iter().find_map(|name| line.split_once(name));
-    let value = after.and_then(|(_, rest)| rest.split([',', '}']).next());
+fn has_diverged<'a>(line: &'a str, metric: &str) -> bool {
+    let behind = |text: &'a str, name: &str| {
+        let names = ['"', '\''].map(|quote| format!("{quote}{name}{quote}"));
+        names.iter().find_map(|name| Some(text.split_once(name)?.1))
+    };
+    let after = behind(line, metric).or_else(|| metric.split('.').try_fold(line, behind));
+    let value = after.and_then(|rest| rest.split([',', '}']).next());
     let value = value.unwrap_or_default().to_ascii_lowercase();
     value.contains("nan") || value.contains("inf")
 }

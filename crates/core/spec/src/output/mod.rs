@@ -7,7 +7,7 @@ mod object;
 use serde_json::Value;
 
 pub use find::{Last, last_object, last_with, with_metric};
-pub use metrics::{MetricPoint, MetricScanner};
+pub use metrics::{MetricPoint, MetricScanner, with_last_measured};
 pub use object::Object;
 
 /// Longest line that is looked at for metrics, in bytes.

@@ -115,6 +115,27 @@ impl JobSpec {
         self.revised(file, plan)
     }
 
+    /// A Bayesian search that asks for no more points than were `chosen`, with those outside of its space not counted.
+    pub fn counted_within(&self, chosen: &[String]) -> Option<Self> {
+        let work = self.sweep()?;
+        let mut plan = plan_of(work);
+        let outside = chosen.iter().filter(|point| !self.can_have(point)).count();
+        match &mut plan.method {
+            Method::Bayes(points) if *points as usize <= chosen.len() => {
+                *points += u32::try_from(outside).ok()?
+            }
+            _ => return None,
+        }
+        let search = Search::Planned(Box::new(plan));
+        Some(Self {
+            work: Work::Sweep(SweepWork {
+                search,
+                ..work.clone()
+            }),
+            ..self.clone()
+        })
+    }
+
     /// The beams of a sweep whose points its last file has.
     pub fn beams_of_file(&self) -> Vec<u32> {
         let Some(work) = self.sweep() else {

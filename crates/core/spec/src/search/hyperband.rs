@@ -69,6 +69,14 @@ impl Hyperband {
         self.pass().saturating_mul(self.passes)
     }
 
+    /// Whether a beam is on the last rung of its bracket.
+    pub(super) fn is_at_top(&self, beam: u32) -> bool {
+        let within = beam % self.pass();
+        self.rungs()
+            .iter()
+            .any(|r| r.bracket == r.stage && r.beams.contains(&within))
+    }
+
     /// Where the stage ends that a beam is in.
     pub(super) fn stage_end(&self, beam: u32) -> u32 {
         let (rungs, within) = (self.rungs(), beam % self.pass());

@@ -91,4 +91,9 @@ impl Plan {
             Method::Grid | Method::Random(_) | Method::Bayes(_) => None,
         }
     }
+
+    /// Whether no later stage could go on from a beam, however good it is.
+    pub fn is_at_top(&self, beam: u32) -> bool {
+        matches!(&self.method, Method::Hyperband(h) if h.is_at_top(beam))
+    }
 }

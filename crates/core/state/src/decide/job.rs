@@ -186,8 +186,12 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
 /// Answers what is to be said where some of those have completed.
 fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) -> Option<String> {
     let sweep = job.job.spec.sweep()?;
-    let (first, _) = again.iter().find_map(|index| sweep.beam(*index))?;
-    let later = sweep.task_of(sweep.plan()?.open_beams(first)?);
+    let plan = sweep.plan()?;
+    let (first, _) = again
+        .iter()
+        .filter_map(|index| sweep.beam(*index))
+        .find(|(beam, _)| !plan.is_at_top(*beam))?;
+    let later = sweep.task_of(plan.open_beams(first)?);
     for index in again.iter().filter(|index| **index >= later) {
         if job.beam(*index).is_some_and(|beam| beam.step == 0) {
             job.beam_mut(*index).chosen = None;

@@ -259,7 +259,7 @@ fn allowed<'a>(d: &Draft<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Reject
     }
     if token.role != join.role {
         return Err(forbidden(format!(
-            "this join token is for a {}, and this is a {}",
+            "this join token is for a {0}, and this is a {1}: start it with --role={0}, or make the token with --role {1}",
             token.role, join.role
         )));
     }

@@ -23,6 +23,7 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
         ));
     }
     let _turn = app.reader.lock().await;
+    let mut has_best = false;
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),
         None => {
@@ -33,23 +34,37 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
                     .filter(|job| job.record().waiting_for.is_empty())
                     .and_then(|_| s.with_best(&sent.spec))
             });
-            let spec = filled.await.unwrap_or_else(|| Arc::new(sent.spec));
+            let filled = filled.await;
+            has_best = filled.is_some();
+            let spec = filled.unwrap_or_else(|| Arc::new(sent.spec));
             (Some(spec), sent.blobs.into_iter().collect())
         }
     };
-    let old = app
-        .control
-        .read(|s| s.job(id).map(|job| (job.spec().clone(), job.record().seed)));
-    let (old, seed) = old.await.ok_or_else(|| super::gone(id))?;
     let retry = ask.query.flag("exact");
-    let next = tokio::task::spawn_blocking(move || {
-        let next = revised(&old, file.as_deref(), points.unwrap_or_default(), retry);
-        next.map_err(|why| {
-            Refusal::new(
-                Reason::Conflict,
-                format!("{} cannot be extended: {why}", old.name),
+    let old = app.control.read(|s| {
+        s.job(id).map(|job| {
+            let chosen = (0..job.record().tasks)
+                .filter_map(|index| Some(job.chosen(index)?.point.to_string()));
+            (
+                job.spec().clone(),
+                job.record().seed,
+                chosen.collect::<Vec<_>>(),
             )
         })
+    });
+    let (old, seed, chosen) = old.await.ok_or_else(|| super::gone(id))?;
+    let next = tokio::task::spawn_blocking(move || {
+        let moved = file
+            .as_ref()
+            .filter(|_| !retry)
+            .and_then(|file| file.counted_within(&chosen));
+        let next = revised(
+            &old,
+            moved.as_ref().or(file.as_deref()),
+            points.unwrap_or_default(),
+            retry,
+        );
+        next.map_err(|why| refused(&old, &why, has_best))
     });
     let next = next
         .await
@@ -98,4 +113,16 @@ fn revised(
         },
         next,
     ))
+}
+
+/// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
+fn refused(old: &JobSpec, why: &str, has_best: bool) -> Refusal {
+    let hint = match has_best && ["command", "env"].iter().any(|part| why.ends_with(part)) {
+        true => ", or the best that it takes from an earlier sweep is another by now",
+        false => "",
+    };
+    Refusal::new(
+        Reason::Conflict,
+        format!("{} cannot be extended: {why}{hint}", old.name),
+    )
 }

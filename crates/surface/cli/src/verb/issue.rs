@@ -48,8 +48,11 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
             .create_new(true)
             .mode(0o600)
             .open(path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
+        let written = file
+            .write_all(text.as_bytes())
+            .and_then(|()| file.sync_all());
+        // A part of it would be in the way of the next try.
+        written.inspect_err(|_| drop(std::fs::remove_file(path)))
     };
     write()
         .map_err(|e: std::io::Error| Failure::file(format!("cannot write {}: {e}", path.display())))
@@ -95,8 +98,10 @@ pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Fail
         }
     };
     let issued: CaIssued = typed(&answer)?;
-    create(&certificate, &issued.certificate)?;
-    create(&authority, &issued.authority)?;
+    let undo = |path: &Path| drop(std::fs::remove_file(path));
+    create(&certificate, &issued.certificate)
+        .and_then(|()| create(&authority, &issued.authority).inspect_err(|_| undo(&certificate)))
+        .inspect_err(|_| undo(&key))?;
     if out.format != Format::Table {
         return out.doc(&answer, Table::fields);
     }

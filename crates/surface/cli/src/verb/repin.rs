@@ -39,7 +39,12 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) 
     }
     let repin = |all: &mut context::Contexts| {
         for (name, context) in &mut all.contexts {
-            if is_old(&context.pin) || target.context.as_ref() == Some(name) {
+            let has_old_file = context.pin.is_none()
+                && context
+                    .ca
+                    .as_deref()
+                    .is_some_and(|file| is_only_of(file, old));
+            if is_old(&context.pin) || has_old_file || target.context.as_ref() == Some(name) {
                 (context.pin, context.ca) = (Some(new.clone()), None);
             }
         }
@@ -51,4 +56,12 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) 
         )),
         Err(why) => out.note(&format!("{why}; go on with PRISM_PIN={new}")),
     }
+}
+
+/// Whether a file of authorities has this root and no other, which could be another cluster's.
+fn is_only_of(file: &std::path::Path, root: Option<[u8; 32]>) -> bool {
+    let pins = std::fs::read(file)
+        .ok()
+        .and_then(|pem| prism_identity::pins_in(&prism_identity::certificates_in(&pem).ok()?).ok());
+    matches!(pins.as_deref(), Some([only]) if Some(only.0) == root)
 }

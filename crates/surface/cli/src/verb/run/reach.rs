@@ -35,7 +35,8 @@ pub async fn reachable(
         other => other.map(drop),
     };
     let Err(error) = asked else {
-        return Server::new(&target, globals.patience(), out).map(Some);
+        return Server::new(&target, globals.patience(), out)
+            .map(|s| Some(s.outlasting_reboots(globals)));
     };
     if target.may_be_gone()
         && let Some(what) = instead(&error)
@@ -48,7 +49,8 @@ pub async fn reachable(
     }
     if error.reason().is_some() {
         // It is there; what it thinks of the run, it says when it is asked for that.
-        return Server::new(&target, globals.patience(), out).map(Some);
+        return Server::new(&target, globals.patience(), out)
+            .map(|s| Some(s.outlasting_reboots(globals)));
     }
     if let ClientError::Tls { .. } | ClientError::NotTheServer { .. } = error {
         return Err(error.into());

@@ -7,7 +7,7 @@ use prism_client::Ask;
 use prism_types::{Millis, Reason};
 use serde_json::{Value, json};
 
-use super::show::{aggregate, counted};
+use super::show::{aggregate, counted, flatten};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed};
@@ -92,7 +92,9 @@ fn table(sweeps: &[SweepView]) -> Table {
         .collect();
     for metric in metrics {
         row(&format!("  {metric}"), &|s| {
-            s.best.as_ref()?.result.get(metric).map(exact)
+            let mut result = s.best.as_ref()?.result.clone();
+            flatten(&mut result);
+            result.get(metric).map(exact)
         });
     }
     let mut seen = BTreeSet::new();

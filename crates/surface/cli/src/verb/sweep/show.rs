@@ -66,7 +66,7 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
 }
 
 /// Gives what lies deeper in a result columns such as `val.loss`.
-fn flatten(result: &mut Value) {
+pub(super) fn flatten(result: &mut Value) {
     let Value::Object(fields) = result else {
         return;
     };
@@ -142,12 +142,12 @@ pub(super) fn counted(sweep: &SweepView) -> String {
             .count()
     };
     let has_none = |beam: &&BeamView| {
-        let value = |metric: &str| super::beams::number(beam.result.as_ref()?.get(metric)?);
-        beam.status == BeamStatus::Done
-            && sweep
-                .objective
-                .as_ref()
-                .is_some_and(|o| value(&o.metric).is_none())
+        sweep.objective.as_ref().is_some_and(|o| {
+            let printed = beam.result.as_ref().and_then(|r| r.get(&o.metric));
+            let was_due = beam.status == BeamStatus::Done
+                || (beam.status == BeamStatus::EarlyStopped && printed.is_some());
+            was_due && printed.and_then(super::beams::number).is_none()
+        })
     };
     for (n, what) in [
         (

@@ -199,7 +199,8 @@ fn a_metric_that_does_not_come_is_told_of_while_beams_run() {
     w.finish_with(job, 0, 0, "{\"epoch\": 3, \"accs\": 0.5}");
     assert!(told(&w).contains("did you mean accs?"), "{}", told(&w));
     w.finish_with(job, 0, 1, "{\"acc\": 0.5}");
-    assert_eq!(told(&w), "");
+    // Beam 0 may be the true best.
+    assert!(told(&w).starts_with("not all is well: beam 0"));
     w.check();
 }
 

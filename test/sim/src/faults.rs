@@ -423,6 +423,7 @@ impl World {
         self.healed = true;
         let sim = &mut self.sim;
         sim.note("fault.heal", [0; 3]);
+        sim.setup.outbox = crate::setup::OUTBOX;
         sim.net.heal();
         sim.paused.clear();
         for server in self.servers.iter_mut().filter(|s| !s.gone) {

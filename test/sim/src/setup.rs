@@ -3,6 +3,9 @@
 
 use crate::rng::Rng;
 
+/// Messages that may be on their way to a worker where nothing is wrong.
+pub const OUTBOX: usize = 1_024;
+
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// The kinds of fault, each on or off for a whole run.
@@ -98,7 +101,7 @@ impl Setup {
         let clients = [1, 2, 3, 4][rng.index(4)];
         // Each client submits as many.
         let jobs = u32::div_ceil(jobs, clients) * clients;
-        // Short where a session's first messages fit all the same.
+        // Often too short for a session's first messages, until everything is healed.
         let short = jobs <= 6 && rng.permille(850);
         Self {
             servers: [1, 3, 3, 3, 5, 5][rng.index(6)],
@@ -110,7 +113,7 @@ impl Setup {
             snapshot_every: rng.within(15, 80),
             window: [4, 16, 256][rng.index(3)],
             election: (1_000, [1_100, 2_000][rng.index(2)]),
-            outbox: if short { 2 * jobs as usize + 3 } else { 1_024 },
+            outbox: if short { jobs as usize + 1 } else { OUTBOX },
             jobs,
         }
     }

@@ -2,6 +2,7 @@
 
 mod crates;
 mod docs;
+mod features;
 mod licences;
 mod rings;
 mod sources;
@@ -17,6 +18,7 @@ type Check = fn(&Repo) -> Result<Vec<String>>;
 const CHECKS: &[(&str, Check)] = &[
     ("rings", rings::check),
     ("crates", crates::check),
+    ("features", features::check),
     ("sources", sources::check),
     ("docs", docs::check),
     ("licences", licences::check),

@@ -137,4 +137,4 @@ for d in ('/tmp', '/var/tmp', '/dev/shm'):
 #: host-processes-names | names and users of the host
 import pwd
 names = {u.pw_name for u in pwd.getpwall()}
-must(names <= {'root', 'user', 'nobody', 'nogroup', 'daemon'}, sorted(names)[:9])
+must(names <= {'root', 'user', 'www-data', 'nobody'}, sorted(names)[:9])

@@ -1,0 +1,159 @@
+//! Whether the known clusters answer, and what their nodes on this machine lack.
+
+use std::time::Duration;
+
+use prism_api::{NodeView, Op};
+use prism_client::{Ask, Client};
+use prism_runtime::Capability;
+
+use super::server_data;
+use crate::context::{self, Context};
+use crate::server::typed;
+use crate::settings::{Globals, Target};
+
+/// How long a server is given to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Whether a known cluster answers.
+pub struct Reach {
+    pub name: String,
+    pub api: String,
+    pub works: bool,
+    pub found: String,
+    /// What its node on this machine lacks: a service may be allowed less than this shell.
+    lacks: Vec<String>,
+}
+
+/// Every known cluster, and what is wrong with the file if something is.
+pub async fn contexts(globals: &Globals) -> (Vec<Reach>, Option<String>) {
+    let mut all: Vec<(String, Context)> = Vec::new();
+    let mut trouble = None;
+    match context::path().and_then(|p| context::load(&p)) {
+        Ok(file) => all.extend(file.contexts.into_iter().map(|(n, c)| (n.to_string(), c))),
+        Err(e) => trouble = Some(e.to_string()),
+    }
+    if let Ok(Some(target)) = globals.target()
+        && target.context.is_none()
+    {
+        let Target {
+            api,
+            token,
+            trusted,
+            ..
+        } = target;
+        all.push((
+            "--api".to_owned(),
+            Context {
+                api,
+                token,
+                namespace: None,
+                pin: trusted.pin,
+                ca: trusted.ca,
+                cert: trusted.cert,
+                key: trusted.key,
+            },
+        ));
+    }
+    let asked: Vec<_> = all
+        .into_iter()
+        .map(|(name, c)| tokio::spawn(reach(name, c)))
+        .collect();
+    let mut found = Vec::new();
+    for each in asked {
+        found.extend(each.await);
+    }
+    (found, trouble)
+}
+
+async fn reach(name: String, context: Context) -> Reach {
+    let token = context.token.as_deref();
+    let client = match context.trusted().read() {
+        Ok(security) => {
+            Client::secured(&context.api, token, PATIENCE, &security).map_err(|e| e.to_string())
+        }
+        Err(e) => Err(e.to_string()),
+    };
+    let lacks = match &client {
+        Ok(client) if context::answers_here(&context.api) => lacks_here(client).await,
+        _ => Vec::new(),
+    };
+    let found = match client {
+        Err(e) => Err(e),
+        Ok(client) => match client.health().await {
+            Err(e) => Err(e.to_string()),
+            Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
+            Ok(health) => match client.cluster().await {
+                Ok(_) => Ok(format!("version {}", health.version)),
+                Err(e) => Err(format!("it answers, but: {e}")),
+            },
+        },
+    };
+    Reach {
+        name,
+        api: context.api,
+        lacks,
+        works: found.is_ok(),
+        found: found.unwrap_or_else(|e| e),
+    }
+}
+
+/// What the nodes of a cluster that are on this machine lack, each beginning with the name of its check.
+pub async fn lacks_here(client: &Client) -> Vec<String> {
+    let nodes = client.ask(Ask::new(Op::NodeList)).await.unwrap_or_default();
+    let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    let here = nodes
+        .into_iter()
+        .filter_map(|node| node.facts)
+        .filter(|facts| facts.hostname == host);
+    here.flat_map(|facts| facts.sandbox).collect()
+}
+
+/// What a server or worker of this machine lacks and this shell does not.
+pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability> {
+    let mut lacks = Vec::new();
+    let mut add = |role: &str, found: String, name: &str, lost: &str| {
+        if !all.iter().any(|c| c.name == name && !c.works) {
+            let when = format!("from a restart of the {role} while nothing runs");
+            lacks.push(Capability {
+                name: format!("{role}-{name}"),
+                works: false,
+                found,
+                lost: format!("{lost}; what is mended holds {when}"),
+                required: name == "sandbox",
+            });
+        }
+    };
+    for context in contexts {
+        for (name, lost) in context
+            .lacks
+            .iter()
+            .filter_map(|lack| lack.split_once(": "))
+        {
+            add(
+                "server",
+                format!("at the server of the context {}", context.name),
+                name,
+                lost,
+            );
+        }
+    }
+    for data in server_data()
+        .into_iter()
+        .flat_map(|data| [data.join("worker"), data])
+    {
+        let found = prism_node::worker_capabilities(&data).unwrap_or_default();
+        for c in found.iter().filter(|c| !c.works) {
+            add(
+                "worker",
+                format!("at the worker of {}", data.display()),
+                &c.name,
+                &format!("{}; {}", c.found, c.lost),
+            );
+        }
+    }
+    lacks
+}

@@ -1,0 +1,50 @@
+//! Whether systemd's `prismd.service`, of the machine or of this account, should run and does not, and what it said last.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use prism_runtime::Capability;
+
+/// One for each of the two services that fails or is not ready. One that somebody stopped is no trouble.
+pub fn troubles() -> Vec<Capability> {
+    if !Path::new("/run/systemd/system").exists() {
+        return Vec::new();
+    }
+    let own = (!rustix::process::geteuid().is_root()).then(|| trouble("own-service", " --user"));
+    let both = [trouble("service", ""), own.flatten()];
+    both.into_iter().flatten().collect()
+}
+
+fn trouble(name: &str, scope: &str) -> Option<Capability> {
+    let shown = output(&format!(
+        "systemctl{scope} show prismd.service --property=ActiveState,NRestarts"
+    ));
+    let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
+    let found = match (value("ActiveState=")?, value("NRestarts=")) {
+        ("failed", _) => "has failed",
+        ("activating", Some("0")) => "is not ready",
+        ("activating", _) => "fails and is started again",
+        _ => return None,
+    };
+    let journal = output(&format!(
+        "journalctl{scope} --quiet --boot --identifier=prismd --unit=prismd --priority=warning --lines=8 --output=cat"
+    ));
+    // An error's further lines are indented.
+    let last = journal.lines().rfind(|line| !line.starts_with(' '));
+    let said = last.map_or_else(String::new, |line| format!("; it said last: {line}"));
+    Some(Capability {
+        name: name.to_owned(),
+        works: false,
+        found: format!("prismd.service {found}"),
+        lost: format!("prismd.service {found}{said}; see: journalctl{scope} -u prismd"),
+        required: false,
+    })
+}
+
+/// What a command prints within a few seconds: systemd may hang where it is asked.
+fn output(line: &str) -> String {
+    let mut command = Command::new("timeout");
+    command.arg("10").args(line.split(' ')).stdin(Stdio::null());
+    let said = command.output().map(|ended| ended.stdout);
+    String::from_utf8_lossy(&said.unwrap_or_default()).into_owned()
+}

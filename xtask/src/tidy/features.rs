@@ -1,0 +1,30 @@
+//! The programs and the tests ask for the same features of every crate; else the package and `cargo run` compile half of Prism again.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, bail};
+
+use crate::repo::Repo;
+
+/// Names each crate that the programs alone would build with other features.
+pub fn check(repo: &Repo) -> Result<Vec<String>> {
+    let programs = crates(repo, &["--edges=normal,build"])?;
+    let all = crates(repo, &["--edges=normal,build,dev", "--workspace"])?;
+    let advice = "has more features in the tests; ask for the same in the root Cargo.toml";
+    let other = programs.difference(&all);
+    Ok(other.map(|line| format!("{line}: {advice}")).collect())
+}
+
+/// A line for each crate with its features.
+fn crates(repo: &Repo, args: &[&str]) -> Result<BTreeSet<String>> {
+    let mut command = repo.cargo();
+    command.args(["tree", "--prefix=none", "--format={p} [{f}]"]);
+    let output = command.args(args).output();
+    let output = output.context("cargo tree could not be started")?;
+    if !output.status.success() {
+        bail!("cargo tree: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    let listed = String::from_utf8_lossy(&output.stdout);
+    let lines = listed.lines().map(|line| line.trim_end_matches(" (*)"));
+    Ok(lines.map(str::to_owned).collect())
+}

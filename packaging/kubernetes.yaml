@@ -8,7 +8,7 @@
 #
 # The last keeps work off the server: the worker beside it offers the same machine.
 #
-# Sandboxes see the processes of their worker's pod. From Kubernetes 1.33 on they see only their own with `hostUsers: false` for the pod and
+# Sandboxes see the processes of their worker's pod, so `ps` and `pkill` do not work in them. From Kubernetes 1.33 on they see only their own with `hostUsers: false` for the pod and
 # `procMount: Unmasked` in its securityContext.
 # The workers wait for that secret. Each joins once; a node that is added after the token has expired needs a new one.
 apiVersion: v1

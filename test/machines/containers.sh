@@ -11,7 +11,7 @@ engine=
 end() {
     # What has ended by itself is no reason to leave the rest.
     set +e
-    docker image rm -f prism-checks > /dev/null 2>&1
+    docker image rm -f prism-checks:image prism-checks:programs prism-checks > /dev/null 2>&1
     if [ -n "$engine" ]; then
         kill "$engine" && wait "$engine"
     fi
@@ -44,13 +44,47 @@ check() {
         echo "FAILED container $*: the checks broke off"
 }
 
-# As in the image, where the server is the container's first process.
-server=$(docker run -d --network none -v "$programs:/programs:ro" -e PATH=/programs:/usr/bin:/bin -e HOME=/tmp prism-checks \
-    prismd --bootstrap --api=127.0.0.1:0)
+# verdict NAME COMMAND...: a check that is a command.
+verdict() {
+    name=$1
+    shift
+    if said=$("$@" 2>&1); then echo "ok $name"; else echo "FAILED $name: ${said//$'\n'/ | }"; fi
+}
+# says PATTERN ARGUMENT...: what the image prints at its start has the pattern.
+says() {
+    pattern=$1
+    shift
+    started=$(docker run -d --network none "$@")
+    for _ in $(seq 300); do
+        docker logs "$started" 2>&1 | grep -q -E '^error|is ready' && break
+        sleep 0.2
+    done
+    docker stop --time 60 "$started" > /dev/null
+    docker logs "$started" > "$run/log-of-image" 2>&1
+    docker rm -v "$started" > /dev/null
+    cat "$run/log-of-image"
+    grep -q -e "$pattern" "$run/log-of-image"
+}
+
+# The repository's image, with the programs that are built already.
+mkdir -p "$run/programs/out/bin" "$run/empty"
+cp "$programs/prismd" "$programs/prismctl" "$run/programs/out/bin"
+tar -C "$run/programs" -c out | docker import - prism-checks:programs > /dev/null
+sed '/ AS build$/,/^RUN cargo/d' "$here/../../Dockerfile" > "$run/empty/Dockerfile"
+DOCKER_BUILDKIT=0 docker build --quiet --network none --build-arg PROGRAMS=prism-checks:programs --build-arg BASE=prism-checks \
+    -t prism-checks:image "$run/empty" > /dev/null 2> "$run/build" || { cat "$run/build" >&2; exit 2; }
+verdict "a variable counts above the image's settings" says 'ready: https://127.0.0.1:9000' -e PRISM_API=0.0.0.0:9000 prism-checks:image
+verdict "variables make the image a worker" says 'no token to join' -e PRISM_ROLE=worker -e PRISM_JOIN=127.0.0.1:4200 prism-checks:image
+verdict "the image runs as any account" says 'is ready' -u 10001 prism-checks:image --allow-plain
+verdict "behind an init, work ends with the container" says 'ends with this container' --init prism-checks:image
+install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
+verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
+
+server=$(docker run -d --network none prism-checks:image)
 left=$(docker exec "$server" sh -c '(sleep 0.1 &); sleep 1; grep -l "^State:.Z" /proc/[0-9]*/status || true')
 docker stop --time 60 "$server" > /dev/null
 ended=$(docker inspect --format '{{.State.ExitCode}}' "$server")
-docker rm "$server" > /dev/null
+docker rm -v "$server" > /dev/null
 if [ "$left $ended" = " 0" ]; then
     echo "ok a server that is a container's first process reaps what others leave, and ends when it is asked to"
 else
@@ -75,6 +109,7 @@ else
 fi
 check plain
 check plain -u 1000
+check small --memory 400m --memory-swap 400m
 if said=$(docker run --rm --network none --read-only -u 1000 -v "$programs:/programs:ro" prism-checks /programs/prismctl run -- true 2>&1); then
     echo "ok a run needs no place to write but the container's shared memory"
 else

@@ -31,16 +31,22 @@ fn after_stop(settings: &Settings) -> String {
     if settings.mode == Mode::Dev {
         return "Ctrl-C ends it and everything it runs".to_owned();
     }
-    if crate::container_init::ends_all() {
-        if rustix::fs::statfs(&settings.data_dir).is_ok_and(|fs| fs.f_type == OVERLAY) {
-            return "warning: its data is on no volume, and is lost when this container is replaced".to_owned();
-        }
+    let ends_all = crate::container_init::ends_all();
+    let contained = ends_all || prism_sandbox::in_container();
+    if contained && rustix::fs::statfs(&settings.data_dir).is_ok_and(|fs| fs.f_type == OVERLAY) {
+        return "warning: its data is on no volume, and is lost when this container is replaced"
+            .to_owned();
+    }
+    if ends_all {
         return "what it runs ends with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
         Some(unit) => format!(
             "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
         ),
+        None if contained => {
+            "what it runs goes on when it is stopped, as long as this container does".to_owned()
+        }
         None => "what it runs goes on when it is stopped, and is taken up again at the next start"
             .to_owned(),
     }

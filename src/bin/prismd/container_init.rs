@@ -15,19 +15,37 @@ const SIGNALS: [SignalKind; 4] = [
     SignalKind::quit(),
 ];
 
-static IS_FIRST: AtomicBool = AtomicBool::new(false);
+/// Small programs that are a container's first process in place of its command, and end when that does.
+const INITS: [&str; 5] = [
+    "docker-init",
+    "tini",
+    "dumb-init",
+    "catatonit",
+    "podman-init",
+];
+
+static ENDS_ALL: AtomicBool = AtomicBool::new(false);
 
 /// Whether the kernel kills all that runs when this server ends.
 pub(crate) fn ends_all() -> bool {
-    IS_FIRST.load(Ordering::Relaxed)
+    ENDS_ALL.load(Ordering::Relaxed)
+}
+
+/// As with `docker run --init`. Its later children are those that others have left behind.
+fn is_what_init_waits_for() -> bool {
+    let read = |name| std::fs::read_to_string(format!("/proc/1/{name}")).unwrap_or_default();
+    let (name, children) = (read("comm"), read("task/1/children"));
+    let first = children.split(' ').next().and_then(|pid| pid.parse().ok());
+    first == Some(std::process::id()) && INITS.iter().any(|init| name.starts_with(init))
 }
 
 /// Comes back in the server's process; in the first one with the status to end with.
 pub(crate) fn stand_in_front() -> Option<ExitCode> {
-    if std::process::id() != 1 {
+    let is_first = std::process::id() == 1;
+    ENDS_ALL.store(is_first || is_what_init_waits_for(), Ordering::Relaxed);
+    if !is_first {
         return None;
     }
-    IS_FIRST.store(true, Ordering::Relaxed);
     // Without it, the server is the first process, as it would be anywhere else.
     let proof = SingleThread::prove().ok()?;
     let Ok(Fork::Parent(server)) = process::fork(proof, 0, None) else {

@@ -85,8 +85,20 @@ fn main() -> ExitCode {
             return prism_cli::fail(Reason::Internal.as_code(), 1, &message, None);
         }
     };
+    let data = settings.data_dir.clone();
     match runtime.block_on(serve(settings)) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(Failed { code, .. })
+            if code == Fault::DataDir.as_code()
+                && let Some(whose) = prism_cli::dirs::of_another(&data) =>
+        {
+            let message = format!(
+                "cannot use the data directory {}: permission denied; nothing was started",
+                data.display()
+            );
+            let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
+            prism_cli::fail(code, 1, &message, Some(&next))
+        }
         Err(Failed {
             code,
             message,

@@ -21,7 +21,10 @@ const HOW_TO_START: &str = "say how to start: `prismd dev` to try things, or `pr
 impl Args {
     /// Whether the command line or the environment says how to begin, which counts above `bootstrap` of the file.
     fn begins(&self) -> bool {
-        self.command.is_some() || self.join.is_some() || self.bootstrap_expect.is_some()
+        self.command.is_some()
+            || self.join.is_some()
+            || self.bootstrap_expect.is_some()
+            || self.role.as_deref() == Some("worker")
     }
 
     /// How the node lives, and the servers that it is told of. A data directory that is named goes on as what it was.
@@ -269,9 +272,12 @@ impl Settings {
         let threshold = threshold(args.pressure_threshold.or(file.pressure_threshold))?;
         let forget = args.forget_workers_after.or(file.forget_workers_after);
         let gone = args.remove_gone_after.or(file.remove_gone_after);
+        // The file may be that of a server, as the image's is.
+        let is_made_worker = mode == Mode::Worker && file.role.is_none();
+        let serf_of_file = file.serf.filter(|_| !is_made_worker);
         Ok(Self {
             mode,
-            serf: serf(args.serf.or(file.serf).as_deref(), mode)?,
+            serf: serf(args.serf.or(serf_of_file).as_deref(), mode)?,
             advertise: args.advertise.or(file.advertise),
             join,
             etcd: etcd::read(args.store, file.store, mode)?,

@@ -6,11 +6,13 @@ import re
 
 from kit import check, main, run, same, shorter, until
 
-OPEN = os.environ["KIND"] != "plain"
+OPEN = os.environ["KIND"] in ("open", "account")
+PLAIN = os.environ["KIND"] == "plain"
 ACCOUNT = os.environ["KIND"] == "account"
+SMALL = os.environ["KIND"] == "small"
 
 
-@check("a sweep of real digits runs in a container and says what isolates it", not ACCOUNT)
+@check("a sweep of real digits runs in a container and says what isolates it", not ACCOUNT and not SMALL)
 def digits():
     run("prismctl example digits")
     shorter("digits/sweep.yaml")
@@ -36,13 +38,13 @@ def data_on_disk():
     assert on_disk("PRISM_DATA_DIR=/var/lib/prism/data")["works"]
 
 
-@check("doctor in a plain container names what would allow sandboxes", not OPEN)
+@check("doctor in a plain container names what would allow sandboxes", PLAIN)
 def no_sandboxes():
     said = run("prismctl doctor", status=1)
     assert "seccomp=unconfined" in said, said
 
 
-@check("a server that cannot isolate refuses such work and names the flag", not OPEN)
+@check("a server that cannot isolate refuses such work and names the flag", PLAIN)
 def refusal():
     run("prismctl example hello-job; nohup prismd dev > server 2>&1 & echo $! > pid")
     until(lambda: "ended with 0" in run("prismctl info > /dev/null; echo ended with $?"), "a server")
@@ -51,6 +53,13 @@ def refusal():
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
     run("kill $(cat pid)")
+
+
+@check("a program that is killed for the container's memory fails its task", SMALL)
+def killed():
+    hold = "python3 -c 'import time; b = bytes([1]) * (150 << 20); time.sleep(3)'"
+    said = run(["prismctl", "run", "--", "sh", "-c", f"for n in 1 2 3; do {hold} & done; wait"], status=1)
+    assert "out_of_memory" in said and "400 MiB of memory of this container" in said, said
 
 
 main()

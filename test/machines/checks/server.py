@@ -230,6 +230,15 @@ def restart():
     run("prismctl sandbox rm kept")
 
 
+@check("doctor tells why the service does not start", ROOT, on="bullseye-root")
+def failing():
+    settings = "/etc/prism/prism.toml"
+    run(f"echo 'nonsense = 1' >> {settings}; systemctl restart prismd; journalctl --sync", status=None)
+    said = " ".join(run("prismctl doctor", status=None).split())
+    run(f"sed -i '$d' {settings} && systemctl restart prismd")
+    assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
+
+
 @check("the server of an account ends", not ROOT)
 def stop():
     run("systemctl --user disable --now prismd")

@@ -116,6 +116,37 @@ pub fn is_writable(dir: &Path) -> bool {
     there.is_some_and(|dir| rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok())
 }
 
+/// Says so if a directory, or something near its top, is closed to this account because another one has used it.
+pub fn of_another(dir: &Path) -> Option<String> {
+    let own = rustix::process::geteuid().as_raw();
+    let owner = |path: &Path| Some(std::fs::metadata(path).ok()?.uid());
+    let may = |path: &Path, access| rustix::fs::access(path, access).is_ok();
+    let closed = |path: &Path| !may(path, rustix::fs::Access::WRITE_OK);
+    let entries = |dir: &Path| {
+        let all = std::fs::read_dir(dir).into_iter().flatten().flatten();
+        all.map(|entry| entry.path())
+    };
+    let nearest = dir.ancestors().find(|path| path.exists())?;
+    // What is only missing, beneath a folder that all may enter, is nobody's.
+    if nearest != dir && may(nearest, rustix::fs::Access::EXEC_OK) {
+        return None;
+    }
+    // Files of sandboxes belong to further ids of the account, so within only root's count.
+    let mut within = entries(dir).flat_map(|path| entries(&path).chain([path]));
+    let (path, uid) = match owner(nearest)? {
+        uid if uid != own && closed(nearest) => (nearest.to_owned(), uid),
+        _ => (
+            within.find(|path| owner(path) == Some(0) && closed(path))?,
+            0,
+        ),
+    };
+    Some(format!(
+        "{} belongs to uid {uid}, and this is uid {own}: run as that account, or hand the data over as root: chown -R {own} {}",
+        path.display(),
+        nearest.display()
+    ))
+}
+
 /// A directory of this account among the temporary ones, unless another has taken its name.
 fn own_beneath(temporary: &Path) -> Option<PathBuf> {
     let uid = rustix::process::geteuid().as_raw();

@@ -79,7 +79,7 @@ fn note_missing_of(spec: &JobSpec, message: Option<&str>, origin: &Origin, out: 
         return;
     }
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
-        out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or have an administrator install Debian's uidmap");
+        out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
     }
     if said(NO_NETWORK) {
         out.note("a task has no network but a loopback of its own: send along what it needs, or run it with `isolation: none`");

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use prism_runtime::{Capability, Limits, Usage};
 
-pub use room::free_processes;
+pub use room::{SharedLimit, free_processes};
 pub use v1::V1;
 pub use v2::V2;
 

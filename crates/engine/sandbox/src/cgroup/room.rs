@@ -1,27 +1,33 @@
-//! Room for processes in the groups that this process is in: a container's, a service's, those above them.
+//! The groups that this process is in, and that are not Prism's: a container's, a service's, those above them. What they allow, and how
+//! often their limits were hit.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The directories of those groups for a controller, the innermost first. A container sees only some of them.
+fn own_groups(controller: &str) -> Vec<PathBuf> {
+    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let mut groups = Vec::new();
+    for line in own.lines() {
+        let (_, group) = line.split_once(':').unwrap_or_default();
+        let root = Path::new("/sys/fs/cgroup");
+        let (root, path) = match group.split_once(':') {
+            Some(("", path)) => (root.to_owned(), path),
+            Some((kinds, path)) if kinds.split(',').any(|kind| kind == controller) => {
+                (root.join(controller), path)
+            }
+            _ => continue,
+        };
+        let path = Path::new(path.trim_start_matches('/'));
+        groups.extend(path.ancestors().map(|group| root.join(group)));
+    }
+    groups
+}
 
 /// How many more processes they allow; nothing where none has such a limit.
 pub fn free_processes() -> Option<u64> {
-    let own = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let free = own.lines().filter_map(|line| {
-        let (_, group) = line.split_once(':')?;
-        let (kinds, path) = group.split_once(':')?;
-        let root = match kinds {
-            "" => Path::new("/sys/fs/cgroup"),
-            kinds if kinds.split(',').any(|kind| kind == "pids") => {
-                Path::new("/sys/fs/cgroup/pids")
-            }
-            _ => return None,
-        };
-        let path = Path::new(path.trim_start_matches('/'));
-        path.ancestors()
-            .filter_map(|group| free_in(&root.join(group)))
-            .min()
-    });
-    free.min()
+    let groups = own_groups("pids");
+    groups.iter().filter_map(|group| free_in(group)).min()
 }
 
 fn free_in(group: &Path) -> Option<u64> {
@@ -30,9 +36,58 @@ fn free_in(group: &Path) -> Option<u64> {
     Some(most.saturating_sub(now))
 }
 
+/// A limit of those groups, which all runs share where they have no groups of their own.
+#[derive(Debug)]
+pub struct SharedLimit {
+    /// The lowest that is set.
+    pub limit: Option<u64>,
+    /// The file that counts its hits, and the count's name in it.
+    counter: Option<(PathBuf, &'static str)>,
+    seen: u64,
+}
+
+impl SharedLimit {
+    /// On memory; a hit is a program that the kernel killed.
+    pub fn memory() -> Self {
+        let limits = ["memory.max", "memory.limit_in_bytes"];
+        let counters = ["memory.events", "memory.oom_control"];
+        Self::find(&own_groups("memory"), &limits, &counters, "oom_kill")
+    }
+
+    /// On processes; a hit is one that was refused.
+    pub fn processes() -> Self {
+        Self::find(&own_groups("pids"), &["pids.max"], &["pids.events"], "max")
+    }
+
+    fn find(groups: &[PathBuf], limits: &[&str], counters: &[&str], key: &'static str) -> Self {
+        let files = |names: &[&str]| -> Vec<PathBuf> {
+            let each = |group: &PathBuf| names.iter().map(|n| group.join(n)).collect::<Vec<_>>();
+            groups.iter().flat_map(each).collect()
+        };
+        let limits = files(limits);
+        let limits = limits.iter().filter_map(|file| super::read_number(file));
+        let counter = files(counters).into_iter().find(|file| file.exists());
+        let mut found = Self {
+            // Cgroup v1 says "none" by a number near the greatest.
+            limit: limits.min().filter(|limit| *limit < 1 << 62),
+            counter: counter.map(|file| (file, key)),
+            seen: 0,
+        };
+        found.was_hit();
+        found
+    }
+
+    /// Whether it was hit since this was last asked.
+    pub fn was_hit(&mut self) -> bool {
+        let count = |(file, key): &(PathBuf, &str)| super::field(&super::read(file)?, key);
+        let now = self.counter.as_ref().and_then(count).unwrap_or(self.seen);
+        std::mem::replace(&mut self.seen, now) < now
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::free_in;
+    use super::{SharedLimit, free_in};
 
     #[test]
     fn a_group_without_a_limit_has_none() {
@@ -44,5 +99,18 @@ mod tests {
         assert_eq!(free_in(group.path()), None);
         write("pids.max", "100\n");
         assert_eq!(free_in(group.path()), Some(60));
+    }
+
+    #[test]
+    fn a_hit_of_a_shared_limit_is_told_once() {
+        let outer = tempfile::tempdir().unwrap();
+        let groups = [outer.path().join("unseen"), outer.path().to_owned()];
+        let write = |name: &str, text: &str| std::fs::write(groups[1].join(name), text).unwrap();
+        write("pids.max", "100\n");
+        write("pids.events", "max 3\n");
+        let mut shared = SharedLimit::find(&groups, &["pids.max"], &["pids.events"], "max");
+        assert_eq!((shared.limit, shared.was_hit()), (Some(100), false));
+        write("pids.events", "max 4\n");
+        assert_eq!((shared.was_hit(), shared.was_hit()), (true, false));
     }
 }

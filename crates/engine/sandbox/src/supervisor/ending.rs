@@ -76,6 +76,7 @@ impl Supervisor {
 
     /// Writes a run's report, tells it, and gives back what it held.
     pub(super) fn finish(&mut self, index: usize, ended: Ended) {
+        self.note_shared_hits();
         self.finish_inside(index);
         self.starting.retain(|i| *i != index);
         let Some(mut run) = self.runs[index].take() else {
@@ -257,7 +258,8 @@ impl Supervisor {
         // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
         // program's.
         let own = !matches!(run.kind, Kind::Exec(_));
-        if report.cause == StopCause::None && outcome.out_of_memory && (unhappy || own) {
+        let lacked = outcome.out_of_memory || run.hits.lacked_memory(report.exit);
+        if report.cause == StopCause::None && lacked && (unhappy || own) {
             report.cause = StopCause::OutOfMemory;
         }
         if report.cause == StopCause::None && run.phase == Phase::Starting {
@@ -286,7 +288,7 @@ impl Supervisor {
             run,
             outcome,
             (memory, files),
-            self.driver.is_some(),
+            self.shared_limits.as_ref(),
         );
         report
     }

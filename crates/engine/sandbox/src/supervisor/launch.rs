@@ -320,6 +320,7 @@ impl Supervisor {
                 on,
             );
         }
+        self.note_shared_hits();
         self.by_id.insert(run.id.clone(), index);
         self.starting.push(index);
         if matches!(run.kind, Kind::Task | Kind::Plain) {
@@ -527,6 +528,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         trouble: None,
         kills_before: 0,
         refused_before: 0,
+        hits: super::shared_limits::Hits::default(),
     }
 }
 

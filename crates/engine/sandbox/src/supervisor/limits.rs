@@ -4,6 +4,7 @@ use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause};
 
 use super::output::Stream;
 use super::run::Run;
+use super::shared_limits::{Killed, SharedLimits};
 use crate::cgroup::Outcome;
 
 /// A size for people.
@@ -26,7 +27,7 @@ pub fn name_them(
     run: &Run,
     outcome: Outcome,
     (memory, files): (u64, Files),
-    has_groups: bool,
+    shared: Option<&SharedLimits>,
 ) {
     let mut notes = Vec::new();
     if !report.detail.is_empty() {
@@ -35,7 +36,8 @@ pub fn name_them(
     if let (StopCause::Timeout, Some(limit)) = (report.cause, run.limits.timeout) {
         notes.push(format!("its time limit of {limit} passed"));
     }
-    if report.cause == StopCause::OutOfMemory {
+    notes.extend(shared.iter().flat_map(|s| s.told(run.hits, report)));
+    if report.cause == StopCause::OutOfMemory && run.hits.killed == Killed::No {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let others = match few {
@@ -68,7 +70,7 @@ pub fn name_them(
     }
     let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
     notes.extend(held_back(report, run.limits.cpu).filter(|_| grouped));
-    notes.extend(refused_memory(report, memory).filter(|_| !has_groups));
+    notes.extend(refused_memory(report, memory).filter(|_| shared.is_some()));
     notes.extend(files.told(report, memory));
     notes.extend(run.cut.iter().flatten().cloned());
     report.detail = notes.join("; ");

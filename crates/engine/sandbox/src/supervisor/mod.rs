@@ -31,6 +31,7 @@ mod plain;
 mod requests;
 mod room;
 mod run;
+mod shared_limits;
 mod shortage;
 mod signals;
 mod state;

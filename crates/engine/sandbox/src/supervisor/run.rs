@@ -115,6 +115,8 @@ pub struct Run {
     pub kills_before: u64,
     /// Refused processes of its sandbox when it began (for programs in sandboxes).
     pub refused_before: u64,
+    /// Hits of limits that it shares with all others.
+    pub hits: super::shared_limits::Hits,
 }
 
 impl Run {

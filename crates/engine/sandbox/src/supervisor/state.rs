@@ -25,6 +25,7 @@ use super::neighbours::Neighbours;
 use super::peers::Peer;
 use super::room::Room;
 use super::run::Run;
+use super::shared_limits::SharedLimits;
 use super::shortage::Shortage;
 use super::token::{Token, watch};
 use super::unheard::Unheard;
@@ -115,6 +116,8 @@ pub struct Supervisor {
     pub(super) neighbours: Neighbours,
     /// When to look for tasks in which a program was killed for memory; `None` while there are no tasks.
     pub(super) kills_due: Option<Instant>,
+    /// Only where there is no `driver`.
+    pub(super) shared_limits: Option<SharedLimits>,
     pub(super) floods: Floods,
     pub(super) unheard: Unheard,
     pub(super) unsaved: Unsaved,
@@ -271,6 +274,7 @@ impl Supervisor {
             events: Vec::new(),
             peers: Vec::new(),
             slots,
+            shared_limits: driver.is_none().then(SharedLimits::find),
             driver,
             no_cgroups,
             no_namespaces,

@@ -176,8 +176,8 @@ fn without_users(given: bool) -> Capability {
     let hint = match given {
         // There the kernel does not heed that these two belong to root.
         true if hints::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
-            "give the programs that map them in this container their powers: setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep \
-             /usr/bin/newgidmap"
+            "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
+             setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
         false => {

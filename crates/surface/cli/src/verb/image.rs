@@ -63,6 +63,11 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
 }
 
 fn absolute(path: &Path) -> Result<String, Failure> {
+    if path == Path::new("-") {
+        return Err(Failure::usage(
+            "nodes read an image from their own disks, not from standard input: save it to a file there",
+        ));
+    }
     let whole = std::path::absolute(path)
         .map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
     whole.into_os_string().into_string().map_err(|p| {

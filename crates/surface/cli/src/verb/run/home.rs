@@ -275,7 +275,10 @@ impl Home {
                 self.dir.display()
             ),
         )
-        .next("choose another place with XDG_STATE_HOME")
+        .next(match crate::dirs::of_another(&self.dir) {
+            Some(whose) => format!("{whose}; or choose another place with XDG_STATE_HOME"),
+            None => "choose another place with XDG_STATE_HOME".to_owned(),
+        })
     }
 }
 

@@ -1,0 +1,104 @@
+//! Where runs have no groups of their own, as in a container, the kernel counts only for all together whom it kills for memory and
+//! refuses a process. So what it counts is noted in the runs that are live at that time.
+
+use prism_types::{ExitStatus, RunReport, StopCause};
+
+use super::limits::size;
+use super::run::Kind;
+use super::state::Supervisor;
+use crate::cgroup::SharedLimit;
+
+/// The limits of the container, service or login that the supervisor is in.
+#[derive(Debug)]
+pub struct SharedLimits {
+    memory: SharedLimit,
+    processes: SharedLimit,
+}
+
+/// Whether the kernel killed a program of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Killed {
+    #[default]
+    No,
+    /// It may have been another run's.
+    Perhaps,
+    /// No other run was there. It might have been a program of nobody's, but work that lacks a part must not count as done.
+    Yes,
+}
+
+/// What was counted while a run was live.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hits {
+    pub killed: Killed,
+    refused: bool,
+}
+
+impl Hits {
+    /// Whether a run that ended so lacked memory.
+    pub fn lacked_memory(self, exit: ExitStatus) -> bool {
+        // A shell tells of a killed program by its own status.
+        let by_kill = [ExitStatus::Signal(9), ExitStatus::Code(137)].contains(&exit);
+        self.killed == Killed::Yes || self.killed == Killed::Perhaps && by_kill
+    }
+}
+
+impl SharedLimits {
+    pub fn find() -> Self {
+        Self {
+            memory: SharedLimit::memory(),
+            processes: SharedLimit::processes(),
+        }
+    }
+
+    /// What a report says of them.
+    pub fn told(&self, hits: Hits, report: &RunReport) -> Vec<String> {
+        let mut notes = Vec::new();
+        let whose = match crate::hints::in_container() {
+            true => "this container",
+            false => "this account or service",
+        };
+        if hits.killed != Killed::No {
+            let memory = match self.memory.limit {
+                Some(limit) => format!("the {} of memory of {whose}", size(limit)),
+                None => "the machine's memory".to_owned(),
+            };
+            notes.push(match report.cause {
+                StopCause::OutOfMemory => format!("{memory} ran out"),
+                _ => format!(
+                    "{memory} ran out and the kernel killed a program; if it was one of these, its work may be missing"
+                ),
+            });
+        }
+        let failed = report.exit != ExitStatus::Code(0);
+        if let Some(limit) = self.processes.limit.filter(|_| hits.refused && failed) {
+            notes.push(format!(
+                "the limit of {limit} processes and threads of {whose} was hit"
+            ));
+        }
+        notes
+    }
+}
+
+impl Supervisor {
+    /// Notes what was counted since the last time. Called before a run begins or ends, so that the same runs were live all that time.
+    pub(super) fn note_shared_hits(&mut self) {
+        let Some(shared) = &mut self.shared_limits else {
+            return;
+        };
+        let (killed, refused) = (shared.memory.was_hit(), shared.processes.was_hit());
+        if !killed && !refused {
+            return;
+        }
+        let live = self.runs.iter().flatten();
+        let apart = live.filter(|run| !matches!(run.kind, Kind::Exec(_)));
+        let killed = match (killed, apart.count()) {
+            (false, _) => Killed::No,
+            (true, 1) => Killed::Yes,
+            (true, _) => Killed::Perhaps,
+        };
+        for run in self.runs.iter_mut().flatten() {
+            run.hits.killed = run.hits.killed.max(killed);
+            run.hits.refused |= refused;
+        }
+    }
+}

@@ -134,7 +134,11 @@ pub(crate) enum Verb {
     #[command(subcommand)]
     Server(ServerVerb),
     /// End what a server or worker that was stopped has left running on this machine
-    End,
+    End {
+        /// Also remove the files of its sandboxes, snapshots, images and output, some of which an account cannot remove otherwise
+        #[arg(long)]
+        remove_files: bool,
+    },
     /// Write the manual pages of both programs into a directory
     #[command(hide = true)]
     Manual {

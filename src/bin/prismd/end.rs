@@ -13,7 +13,10 @@ const LOCKS: [&str; 2] = ["store/lock", "node.lock"];
 
 /// Ends all runs of these data directories; answers how many there were. Where a server or worker is running it is left alone, which is
 /// an error if there is nothing else or if the directory was `named`.
-pub(crate) fn end((directories, named): &(Vec<PathBuf>, bool)) -> Result<usize, String> {
+pub(crate) fn end(
+    (directories, named): &(Vec<PathBuf>, bool),
+    removes: bool,
+) -> Result<usize, String> {
     let mut ended = None;
     let mut running = None;
     for data in directories {
@@ -36,11 +39,15 @@ pub(crate) fn end((directories, named): &(Vec<PathBuf>, bool)) -> Result<usize, 
         let live = known.iter().filter(|run| run.exited.is_none()).count();
         let users = runtime.users();
         let files = Helpers::default();
-        // Begins the helper, which has to come into the supervisor's namespace of users while there is one.
-        let nothing = FileOp::Discard(data.join("scratch/none"));
-        let _ = files.run(users.as_deref(), &nothing);
+        if removes {
+            // Begins the helper, which has to come into the supervisor's namespace of users while there is one.
+            let nothing = FileOp::Discard(data.join("worker/scratch/none"));
+            let _ = files.run(users.as_deref(), &nothing);
+        }
         runtime.shutdown();
-        discard_files(data, &files, users.as_deref());
+        if removes {
+            discard_files(data, &files, users.as_deref())?;
+        }
         ended = Some(ended.unwrap_or(0) + live);
     }
     match (ended, running) {
@@ -66,13 +73,12 @@ fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
 }
 
 /// Removes what the runs had for files. Some belong to other numbers than this account's, which could not remove them without Prism.
-fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) {
-    let entries = std::fs::read_dir(data.join("scratch"));
-    for entry in entries.into_iter().flatten().flatten() {
-        if let Err(e) = files.run(users, &FileOp::Discard(entry.path())) {
-            tracing::warn!(error = %e, "the files of a run stay in {}", entry.path().display());
-        }
+fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) -> Result<(), String> {
+    for place in ["worker", "images"].map(|name| data.join(name)) {
+        let removed = files.run(users, &FileOp::Discard(place));
+        removed.map_err(|e| format!("its work is ended, and files of it stay: {e}"))?;
     }
+    Ok(())
 }
 
 /// Tells of work that servers and workers of this account at its usual places have left running, other than the one at `own`: this node does

@@ -130,7 +130,8 @@ fn without_server(args: &Args) -> Option<ExitCode> {
         Ok(directories) => directories,
         Err(why) => return Some(wrong(&why)),
     };
-    Some(match end::end(&directories) {
+    let removes = matches!(args.command, Some(args::Verb::End { remove_files: true }));
+    Some(match end::end(&directories, removes) {
         Ok(ended) => {
             // Whoever asked may not listen any more; that is no reason to fail.
             let _ = writeln!(std::io::stdout(), "ended what ran here: {ended}");

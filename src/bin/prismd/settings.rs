@@ -96,7 +96,7 @@ impl Args {
     /// The data directories whose work is to be ended, if that is all that is to be done.
     /// Also whether it was said which, in place of all that this account can have.
     pub(crate) fn end(&self) -> Option<Result<(Vec<PathBuf>, bool), String>> {
-        if !matches!(self.command, Some(Verb::End)) {
+        if !matches!(self.command, Some(Verb::End { .. })) {
             return None;
         }
         // Whoever names the place needs no settings, which may be why it is to end.
@@ -346,7 +346,7 @@ fn mode(verb: Option<&Verb>, bootstrap: bool, worker: bool, joins: bool) -> Resu
     match (verb, bootstrap) {
         (None, false) if joins && !worker => Ok(Mode::Join),
         (None, false) if worker => Ok(Mode::Worker),
-        (Some(Verb::Server(_) | Verb::End | Verb::Manual { .. }), _) => {
+        (Some(Verb::Server(_) | Verb::End { .. } | Verb::Manual { .. }), _) => {
             Err("this command starts nothing".to_owned())
         }
         (Some(_), _) | (None, true) if worker => Err("--role=worker goes with --join and --token-file, and with neither `dev` nor --bootstrap: a worker runs work for a server that is there".to_owned()),

@@ -47,7 +47,10 @@ def remove():
 
 @check("a purge leaves nothing")
 def purge():
+    run("mkdir /var/lib/prism/worker && mount -t tmpfs disk /var/lib/prism/worker && touch /var/lib/prism/worker/format")
     run("apt-get purge -q -y prism 2>&1 < /dev/null", timeout=300)
+    same(run("ls /var/lib/prism/worker"), "", "files on a disk of its own")
+    run("umount /var/lib/prism/worker && rmdir -p --ignore-fail-on-non-empty /var/lib/prism/worker")
     same(run(FILES), "", "files")
 
 

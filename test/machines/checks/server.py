@@ -239,9 +239,11 @@ def failing():
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
 
 
-@check("the server of an account ends", not ROOT)
+@check("the server of an account ends, and its data can be removed", not ROOT)
 def stop():
-    run("systemctl --user disable --now prismd")
+    run("prismctl sandbox create --cpu 500m --name owned")
+    inside("mkdir web; touch web/page; chown -R 33:33 web", "owned")
+    run(f"systemctl --user disable --now prismd && prismd end --remove-files && rm -r {DATA}/server")
 
 
 if SANDBOXES:

@@ -76,7 +76,16 @@ pub fn were_given(uid: u32) -> bool {
 }
 
 fn name_of(uid: u32) -> Option<String> {
-    let accounts = fs::read_to_string("/etc/passwd").ok()?;
+    let local = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    name_in(&local, uid).or_else(|| {
+        // Of a directory service. Asked by a program: its libraries may start threads, and a supervisor has none.
+        let mut getent = Command::new("getent");
+        let said = getent.args(["passwd", &uid.to_string()]).output().ok()?;
+        name_in(&String::from_utf8_lossy(&said.stdout), uid)
+    })
+}
+
+fn name_in(accounts: &str, uid: u32) -> Option<String> {
     accounts.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;

@@ -36,6 +36,8 @@ pub enum NodeError {
     Member(MemberError),
     /// The directory is another node's.
     Foreign(String),
+    /// It is to join others, and its directory has a cluster that was used.
+    OwnCluster(String),
     /// Another process has the directory open.
     InUse(String),
     /// It is no member, and has nothing to join with.
@@ -106,6 +108,11 @@ impl std::fmt::Display for NodeError {
             ),
             Self::Member(e) => write!(f, "{e}"),
             Self::Foreign(what) => write!(f, "{what}; nothing was started"),
+            Self::OwnCluster(data) => write!(
+                f,
+                "{data} has a cluster of its own with work or tokens in it, as a server founds at its first start, and this server is to \
+                 join another; nothing was started; to give that one up: prismd end --data-dir={data} && mv {data} {data}.old"
+            ),
             Self::InUse(data) => write!(
                 f,
                 "{data} is in use by another process; stop that process, or use another directory"
@@ -174,7 +181,9 @@ impl NodeError {
             Self::Vault(_) => Fault::Usage,
             Self::Listen(..) | Self::Serf(..) => Fault::Listen,
             Self::Member(e) => return Self::member_code(e),
-            Self::Foreign(_) | Self::Newer(_) | Self::Renamed(..) => Fault::DataForeign,
+            Self::Foreign(_) | Self::OwnCluster(_) | Self::Newer(_) | Self::Renamed(..) => {
+                Fault::DataForeign
+            }
             Self::InUse(_) => Fault::DataInUse,
             Self::NoToken | Self::NoServer | Self::NoSerf(_) => Fault::Usage,
 
@@ -228,6 +237,9 @@ impl NodeError {
             }
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Refused(_) => "start it again",
+            Self::OwnCluster(_) => {
+                "do that and start it again, or use another directory: --data-dir DIR"
+            }
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
                 "take a free port: --serf 0.0.0.0:0"
             }

@@ -33,6 +33,7 @@ mod seat;
 mod servers;
 mod session;
 mod strict;
+mod unused;
 mod way;
 mod worker_dialer;
 mod worker_node;

@@ -124,11 +124,11 @@ pub(crate) async fn prepare(
     if joins.is_some() || config.etcd.is_some() {
         opening.lock = Some(lock(data)?);
     }
-    if joins.is_some() && data.join("store").exists() && !founding {
-        return Err(NodeError::Foreign(format!(
-            "{} is the directory of a cluster of its own, and this server is to join others",
-            data.display()
-        )));
+    if let Some(join) = joins.filter(|_| data.join("store").exists() && !founding) {
+        if join.token.is_none() && config.expect.is_none_or(|e| e.token.is_none()) {
+            return Err(NodeError::NoToken);
+        }
+        crate::unused::put_aside(data).await?;
     }
     if let Some(place) = opening.place(config) {
         opening.listen(config, place).await?;

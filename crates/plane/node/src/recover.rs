@@ -73,7 +73,7 @@ fn refused(why: String) -> NodeError {
     NodeError::Refused(Rejection::new(Reason::WrongState, why))
 }
 
-fn store_failed(dir: &Path) -> impl Fn(StoreError) -> NodeError {
+pub(crate) fn store_failed(dir: &Path) -> impl Fn(StoreError) -> NodeError {
     let dir = dir.to_owned();
     move |why| {
         NodeError::Store(OpenError::Consensus {

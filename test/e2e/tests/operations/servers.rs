@@ -84,3 +84,15 @@ fn a_server_with_the_flags_of_a_founder_joins_with_a_join_token() {
     run(r#"first; on s1 server join-token --role server > token
 serve s2 --bootstrap-expect=3 --name=s2 --join="$(door s1)" --serf="$(address)" --token-file=token; healthy s2 s2"#);
 }
+
+#[test]
+fn a_server_that_began_alone_joins_unless_its_own_cluster_was_used() {
+    run(r#"first
+serve s2 --bootstrap; halt s2
+servers s1 s2
+serve s3 --bootstrap; works s3; halt s3
+on s1 server join-token --role server > s3.token
+boot s3 --join="$(door s1)" --token-file=s3.token; ends 1 wait "${pid[s3]}"
+eval "$(sed -n 's/.*to give that one up: //p' s3.log)"
+servers s1 s3"#);
+}

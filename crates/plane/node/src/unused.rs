@@ -1,0 +1,59 @@
+//! A package starts a server that founds a cluster of its own, and the machine is told to join another later. If that cluster was never
+//! used, its state is put aside; nothing is deleted.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use prism_control::ControlError;
+use prism_state::State;
+
+use crate::error::NodeError;
+
+/// Where it goes, in the data directory.
+const ASIDE: &str = "before-joining";
+/// What is that cluster's. The store is last: as long as it is there, the next start does this again.
+const PARTS: [&str; 3] = ["token", "node.json", "store"];
+/// The number of a server that has always been alone.
+const ALONE: u64 = 1;
+
+/// Makes room for the state of another cluster.
+///
+/// # Errors
+/// When it was used, or cannot be read or moved.
+pub(crate) async fn put_aside(data: &Path) -> Result<(), NodeError> {
+    let state = state(data).await?;
+    let is_used = state.jobs().next().is_some()
+        || state.sandboxes().next().is_some()
+        || state.tokens().count() > 1
+        || state.nodes().count() > 1;
+    let aside = data.join(ASIDE);
+    if is_used || aside.join("store").exists() {
+        return Err(NodeError::OwnCluster(data.display().to_string()));
+    }
+    let moved = || -> io::Result<()> {
+        fs::create_dir_all(&aside)?;
+        for part in PARTS.iter().filter(|part| data.join(part).exists()) {
+            fs::rename(data.join(part), aside.join(part))?;
+        }
+        fs::File::open(data)?.sync_all()
+    };
+    moved().map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
+    tracing::info!(
+        "this server's own cluster was never used; its state is in {} now",
+        aside.display()
+    );
+    Ok(())
+}
+
+async fn state(data: &Path) -> Result<State, NodeError> {
+    let remains = prism_raft::remains(&data.join("store"), ALONE).await;
+    let remains = remains.map_err(NodeError::Store)?;
+    let items = State::LOAD_PREFIXES.iter().map(|of| remains.items(of));
+    let items: Result<Vec<_>, _> = items.collect();
+    remains.close().await;
+    let items = items.map_err(crate::recover::store_failed(&data.join("store")))?;
+    let items = items.into_iter().flatten();
+    State::load(items.map(|item| (item.key, item.value)))
+        .map_err(|e| NodeError::Control(ControlError::Corrupt(e)))
+}

@@ -21,6 +21,5 @@ ENV XDG_STATE_HOME=/var/lib
 VOLUME /var/lib/prism
 # The API, and where other machines join.
 EXPOSE 8008 4200
-# In a file, above which variables and flags count.
-RUN mkdir -p /etc/prism && printf '%s\n' 'bootstrap = true' 'api = "0.0.0.0:8008"' 'serf = "0.0.0.0:4200"' > /etc/prism/prism.toml
-ENTRYPOINT ["/bin/sh", "-c", "PRISM_CONFIG=${PRISM_CONFIG:-/etc/prism/prism.toml} exec /usr/bin/prismd \"$@\"", "prismd"]
+COPY packaging/container.toml packaging/container-entrypoint /usr/share/prism/
+ENTRYPOINT ["/bin/sh", "/usr/share/prism/container-entrypoint"]

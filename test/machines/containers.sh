@@ -67,20 +67,27 @@ says() {
 }
 
 # The repository's image, with the programs that are built already.
-mkdir -p "$run/programs/out/bin" "$run/empty"
+mkdir -p "$run/programs/out/bin" "$run/context"
 cp "$programs/prismd" "$programs/prismctl" "$run/programs/out/bin"
 tar -C "$run/programs" -c out | docker import - prism-checks:programs > /dev/null
-sed '/ AS build$/,/^RUN cargo/d' "$here/../../Dockerfile" > "$run/empty/Dockerfile"
+sed '/ AS build$/,/^RUN cargo/d' "$here/../../Dockerfile" > "$run/context/Dockerfile"
+cp -r "$here/../../packaging" "$run/context"
 DOCKER_BUILDKIT=0 docker build --quiet --network none --build-arg PROGRAMS=prism-checks:programs --build-arg BASE=prism-checks \
-    -t prism-checks:image "$run/empty" > /dev/null 2> "$run/build" || { cat "$run/build" >&2; exit 2; }
+    -t prism-checks:image "$run/context" > /dev/null 2> "$run/build" || { cat "$run/build" >&2; exit 2; }
 verdict "a variable counts above the image's settings" says 'ready: https://127.0.0.1:9000' -e PRISM_API=0.0.0.0:9000 prism-checks:image
 verdict "variables make the image a worker" says 'no token to join' -e PRISM_ROLE=worker -e PRISM_JOIN=127.0.0.1:4200 prism-checks:image
-verdict "the image runs as any account" says 'is ready' -u 10001 prism-checks:image --allow-plain
+verdict "the image runs as any account" says 'is ready' -u 10001 -e PRISM_ALLOW_PLAIN=1 prism-checks:image --name=any
 verdict "behind an init, work ends with the container" says 'ends with this container' --init prism-checks:image
 install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
 verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
+verdict "accounts of the image each have their runs" docker run --rm --network none prism-checks:image sh -ec '
+    prismctl run -- true; setpriv --reuid 1000 --regid 1000 --clear-groups env HOME=/ prismctl run -- true'
+verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME= \
+    prism-checks:image sh -c 'echo true > s.sh; chmod +x s.sh; prismctl run --file s.sh -- sh -c "./s.sh; exit" 2>&1 | grep noexec'
 
 server=$(docker run -d --network none prism-checks:image)
+timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"
+verdict "a volume that another container uses is refused" says 'another container has it' --volumes-from "$server" prism-checks:image
 left=$(docker exec "$server" sh -c '(sleep 0.1 &); sleep 1; grep -l "^State:.Z" /proc/[0-9]*/status || true')
 docker stop --time 60 "$server" > /dev/null
 ended=$(docker inspect --format '{{.State.ExitCode}}' "$server")

@@ -20,7 +20,7 @@ pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
         ),
         PlainInstead::None => None,
     };
-    let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: loginctl enable-linger");
+    let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: sudo loginctl enable-linger $(id -un)");
     let end = after_stop(settings);
     let lines: Vec<&str> = [cannot, logout, Some(&end)].into_iter().flatten().collect();
     lines.join("\n  ")
@@ -42,7 +42,7 @@ fn after_stop(settings: &Settings) -> String {
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
         Some(unit) => format!(
-            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (loginctl enable-linger; systemctl --user enable --now prismd)"
+            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (sudo loginctl enable-linger $(id -un); systemctl --user enable --now prismd)"
         ),
         None if contained => {
             "what it runs goes on when it is stopped, as long as this container does".to_owned()

@@ -88,22 +88,10 @@ fn main() -> ExitCode {
     let data = settings.data_dir.clone();
     match runtime.block_on(serve(settings)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failed { code, .. })
-            if code == Fault::DataDir.as_code()
-                && let Some(whose) = prism_cli::dirs::of_another(&data) =>
-        {
-            let message = format!(
-                "cannot use the data directory {}: permission denied; nothing was started",
-                data.display()
-            );
-            let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
-            prism_cli::fail(code, 1, &message, Some(&next))
-        }
-        Err(Failed {
-            code,
-            message,
-            next,
-        }) => prism_cli::fail(code, 1, &message, next),
+        Err(failed) => match places::taken(failed.code, &data) {
+            Some((message, next)) => prism_cli::fail(failed.code, 1, &message, Some(&next)),
+            None => prism_cli::fail(failed.code, 1, &failed.message, failed.next),
+        },
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use prism_cli::dirs;
+use prism_types::Fault;
 
 use crate::settings::Mode;
 
@@ -34,6 +35,35 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
         )),
         _ => Ok(data),
     }
+}
+
+/// What to say and to do where a start failed with this code because the data is another account's or another container's.
+pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
+    let (why, next) = if code == Fault::DataDir.as_code() {
+        let whose = dirs::of_another(data)?;
+        let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
+        ("permission denied", next)
+    } else if code == Fault::DataInUse.as_code() && is_alone_in_container() {
+        let next = "stop that one first, or give this one its own volume or --data-dir";
+        ("another container has it in use", next.to_owned())
+    } else {
+        return None;
+    };
+    let data = data.display();
+    let message = format!("cannot use the data directory {data}: {why}; nothing was started");
+    Some((message, next))
+}
+
+/// Whether this is a container without another `prismd`, apart from a first process in front of this one.
+fn is_alone_in_container() -> bool {
+    let own = [std::process::id(), std::os::unix::process::parent_id()].map(|pid| pid.to_string());
+    let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut others = all.filter(|entry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        name.parse::<u32>().is_ok() && !own.contains(&name)
+    });
+    let name = |entry: std::fs::DirEntry| std::fs::read(entry.path().join("comm"));
+    prism_sandbox::in_container() && !others.any(|e| name(e).is_ok_and(|n| n == b"prismd\n"))
 }
 
 /// A path from the root on. A shell leaves `~` alone after `=`, and a file has none that would replace it.

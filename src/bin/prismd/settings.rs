@@ -104,7 +104,7 @@ impl Args {
             let data = data_dir(Some(data.clone()), Mode::Bootstrap);
             return Some(data.map(|data| (vec![data], true)));
         }
-        let installed = Path::new(INSTALLED);
+        let installed = Path::new(prism_cli::dirs::SETTINGS);
         let of_file = match &self.config {
             Some(path) => read_file(path).map(|file| file.data_dir),
             // Of the machine's own server, which whoever removes Prism by hand means too.
@@ -129,9 +129,6 @@ impl Args {
         }
     }
 }
-
-/// Where packages put the settings of the machine's own server.
-const INSTALLED: &str = "/etc/prism/prism.toml";
 
 /// The file.
 #[derive(Debug, Default, Deserialize)]

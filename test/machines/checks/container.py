@@ -55,11 +55,15 @@ def refusal():
     run("kill $(cat pid)")
 
 
-@check("a program that is killed for the container's memory fails its task", SMALL)
+@check("a program that is killed for the container's memory is told of", SMALL)
 def killed():
     hold = "python3 -c 'import time; b = bytes([1]) * (150 << 20); time.sleep(3)'"
-    said = run(["prismctl", "run", "--", "sh", "-c", f"for n in 1 2 3; do {hold} & done; wait"], status=1)
+    start = f"for n in 1 2 3; do {hold} & all=\"$all $!\"; done"
+    said = run(["prismctl", "run", "--", "sh", "-c", f"{start}; for one in $all; do wait $one || exit; done"], status=1)
     assert "out_of_memory" in said and "400 MiB of memory of this container" in said, said
+    # The shell ends well, and it may have been anybody's program.
+    said = run(["prismctl", "run", "--", "sh", "-c", f"{start}; wait"])
+    assert "may be missing" in said, said
 
 
 main()

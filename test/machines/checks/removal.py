@@ -24,6 +24,19 @@ def accounts_have_sandboxes():
     return tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 11)
 
 
+@check("programs in an account's sandboxes have time to save at its logout", on="trixie-root")
+def logout():
+    saves = "trap 'sleep 1; echo all > saved; exit' TERM; touch begun; sleep 500 & wait"
+    with open("/tmp/saves", "w", encoding="utf-8") as file:
+        file.write(f"""cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); systemctl --user start prismd
+prismctl sandbox create --name saves && prismctl sandbox exec -d saves -- sh -c "{saves}"
+prismctl sandbox exec saves -- sh -c 'until [ -e begun ]; do sleep 0.1; done'
+""")
+    run("loginctl enable-linger anna && systemctl start user@$(id -u anna) && su anna -c 'sh -e /tmp/saves'")
+    run("systemctl stop user@$(id -u anna)")
+    same(run("find /home/anna/.local/state/prism -name saved -exec cat {} +"), "all\n", "what it saved")
+
+
 @check("a removal ends all that ran and leaves settings and data")
 def remove():
     # Nobody could end it any more once the programs are gone.

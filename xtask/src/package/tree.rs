@@ -10,7 +10,15 @@ use super::{Installed, licences, link};
 use crate::repo::Repo;
 
 /// Files that are in the repository, and where they go.
-const KEPT: [(&str, &str); 7] = [
+const KEPT: [(&str, &str); 9] = [
+    (
+        "packaging/prism-work.service",
+        "usr/lib/systemd/system/prism-work.service",
+    ),
+    (
+        "packaging/prism-work.service",
+        "usr/lib/systemd/user/prism-work.service",
+    ),
     (
         "packaging/prismd.service",
         "usr/lib/systemd/system/prismd.service",

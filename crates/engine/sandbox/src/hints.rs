@@ -70,7 +70,7 @@ pub fn no_groups() -> &'static str {
     } else if Path::new("/run/systemd/system").exists()
         && Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
     {
-        "systemd gives groups to a real login (not su, sudo -u or cron), to a service with Delegate=yes, and to an account's own server: loginctl enable-linger; systemctl --user enable --now prismd"
+        "systemd gives groups to a real login (not su, sudo -u or cron), to a service with Delegate=yes, and to an account's own server: sudo loginctl enable-linger $(id -un); XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user enable --now prismd"
     } else {
         "hand down a control group that may be written"
     }
@@ -120,6 +120,12 @@ pub fn has_proc() -> bool {
 pub fn is_noexec(path: &Path) -> bool {
     let flags = rustix::fs::statvfs(path).map(|found| found.f_flag);
     flags.is_ok_and(|flags| flags.contains(StatVfsMountFlags::NOEXEC))
+}
+
+/// What a plain process with its files beneath `data` may have lacked: a shell ends with 126 where it may not run a program.
+pub fn of_status(exit: prism_types::ExitStatus, data: &Path) -> Option<String> {
+    (exit == prism_types::ExitStatus::Code(126) && is_noexec(data))
+        .then(|| format!("its files are on a file system that is mounted noexec; {ELSEWHERE}"))
 }
 
 /// Whether the root directory is another one than that of the mount namespace: then it is no mount of its own, or the first process has

@@ -62,7 +62,7 @@ pub fn config() -> Option<PathBuf> {
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
 /// with what root has written.
 pub fn state() -> Option<PathBuf> {
-    told("XDG_STATE_HOME").or_else(|| {
+    told("XDG_STATE_HOME").map(own_part).or_else(|| {
         let state = home(".local/state")?;
         let own = rustix::process::geteuid();
         match own.is_root() {
@@ -75,6 +75,16 @@ pub fn state() -> Option<PathBuf> {
     })
 }
 
+/// The directory itself, or this account's own in it where it is one for all accounts, as the image's volume is.
+fn own_part(dir: PathBuf) -> PathBuf {
+    const FOR_ALL: u32 = 0o1002;
+    let is_shared = std::fs::metadata(&dir).is_ok_and(|meta| meta.mode() & FOR_ALL == FOR_ALL);
+    let own = is_shared.then(|| own_beneath(&dir));
+    own.flatten().unwrap_or(dir)
+}
+
+/// Where packages put the settings of the machine's own server.
+pub const SETTINGS: &str = "/etc/prism/prism.toml";
 const OF_MACHINE: &str = "/var/lib/prism";
 /// What every container may write in.
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -90,7 +100,9 @@ fn volume() -> Option<PathBuf> {
 /// Why there is no such place.
 pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
     let root = rustix::process::geteuid().is_root();
-    let base = if root && told("XDG_STATE_HOME").is_none() {
+    let base = if let Some(named) = told("XDG_STATE_HOME") {
+        named
+    } else if root {
         PathBuf::from(OF_MACHINE)
     } else {
         state().ok_or(

@@ -63,6 +63,10 @@ pub struct Globals {
 pub fn without_empty_variables(command: clap::Command) -> clap::Command {
     command.mut_args(|arg| match arg.get_env().and_then(std::env::var_os) {
         Some(value) if value.is_empty() => arg.env(None),
+        // Such as 1 and yes, as variables are usually set.
+        Some(_) if matches!(arg.get_action(), clap::ArgAction::SetTrue) => {
+            arg.value_parser(clap::builder::BoolishValueParser::new())
+        }
         _ => arg,
     })
 }
@@ -208,10 +212,23 @@ pub fn no_server(job: Option<&str>) -> Failure {
         ))
         .next("prismctl job ls shows what ran here; name a server with --api");
     }
+    let start = how_to_start("prismd dev");
+    let first = node_of_machine().unwrap_or_else(|| format!("start one here with `{start}`"));
     failure("no server is known to this command line".to_owned()).next(format!(
-        "start one here with `{}`, or name one with --api or `prismctl context add`",
-        how_to_start("prismd dev")
+        "{first}, or name one with --api or `prismctl context add`"
     ))
+}
+
+/// How to use the node that this container or account has already, if it is a worker or another account's server.
+fn node_of_machine() -> Option<String> {
+    use std::os::unix::fs::MetadataExt;
+    let data = crate::dirs::of_servers(false).ok()?;
+    if data.join("worker/node.json").exists() {
+        return Some("this machine is a worker: run the command on its server".to_owned());
+    }
+    let owner = std::fs::metadata(data.join("server")).ok()?.uid();
+    (owner != rustix::process::geteuid().as_raw())
+        .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
 }
 
 /// The command that starts a server here: that of the service, where Prism was installed with one, or another.

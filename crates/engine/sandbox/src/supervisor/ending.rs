@@ -15,6 +15,7 @@ use super::run::{Kind, Phase, Run};
 use super::state::{Alarm, Supervisor, now};
 use super::token::unwatch;
 use crate::cgroup::{Driver, Group, Outcome};
+use crate::hints;
 use crate::procfs;
 
 /// How often a run without a first process that waits is looked at while what is in it ends.
@@ -272,6 +273,10 @@ impl Supervisor {
         {
             report.cause = StopCause::DiskExceeded;
             report.detail = over;
+        }
+
+        if run.kind == Kind::Plain && report.detail.is_empty() {
+            report.detail = hints::of_status(report.exit, &self.home.dir).unwrap_or_default();
         }
 
         let memory = match run.kind {

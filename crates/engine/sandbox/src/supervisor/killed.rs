@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use prism_types::StopCause;
 
 use super::run::Kind;
-use super::shared_limits::Killed;
 use super::state::Supervisor;
 
 /// Between two looks. A task that is over sooner is looked at when it ends.
@@ -18,7 +17,7 @@ const SHARE: u32 = 100;
 impl Supervisor {
     /// A task begins.
     pub(super) fn watch_kills(&mut self) {
-        if self.kills_due.is_none() {
+        if self.driver.is_some() && self.kills_due.is_none() {
             self.kills_due = Some(Instant::now() + EACH);
         }
     }
@@ -28,7 +27,6 @@ impl Supervisor {
         if self.kills_due.is_none_or(|due| due > now) {
             return;
         }
-        self.note_shared_hits();
         let all = self.runs.iter().enumerate();
         let tasks = all.filter_map(|(index, run)| Some((index, run.as_ref()?)));
         let tasks = tasks.filter(|(_, run)| matches!(run.kind, Kind::Task | Kind::Plain));
@@ -47,10 +45,10 @@ impl Supervisor {
     pub(super) fn lacks_a_killed_one(&self, index: usize) -> bool {
         let run = self.runs.get(index).and_then(Option::as_ref);
         let run = run.filter(|run| matches!(run.kind, Kind::Task | Kind::Plain));
-        let run = run.filter(|run| run.ending.is_none());
-        let group = run.and_then(|run| run.slot.as_ref()?.group.as_ref());
+        let group = run
+            .filter(|run| run.ending.is_none())
+            .and_then(|run| run.slot.as_ref()?.group.as_ref());
         let both = self.driver.as_deref().zip(group);
         both.is_some_and(|(driver, group)| driver.has_killed(group))
-            || run.is_some_and(|run| run.hits.killed == Killed::Yes)
     }
 }

@@ -4,7 +4,7 @@ use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause};
 
 use super::output::Stream;
 use super::run::Run;
-use super::shared_limits::{Killed, SharedLimits};
+use super::shared_limits::SharedLimits;
 use crate::cgroup::Outcome;
 
 /// A size for people.
@@ -37,7 +37,7 @@ pub fn name_them(
         notes.push(format!("its time limit of {limit} passed"));
     }
     notes.extend(shared.iter().flat_map(|s| s.told(run.hits, report)));
-    if report.cause == StopCause::OutOfMemory && run.hits.killed == Killed::No {
+    if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let others = match few {

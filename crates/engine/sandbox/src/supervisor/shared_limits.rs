@@ -4,7 +4,6 @@
 use prism_types::{ExitStatus, RunReport, StopCause};
 
 use super::limits::size;
-use super::run::Kind;
 use super::state::Supervisor;
 use crate::cgroup::SharedLimit;
 
@@ -15,21 +14,11 @@ pub struct SharedLimits {
     processes: SharedLimit,
 }
 
-/// Whether the kernel killed a program of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Killed {
-    #[default]
-    No,
-    /// It may have been another run's.
-    Perhaps,
-    /// No other run was there. It might have been a program of nobody's, but work that lacks a part must not count as done.
-    Yes,
-}
-
 /// What was counted while a run was live.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Hits {
-    pub killed: Killed,
+    /// Whether the kernel killed a program for memory: its own, another run's, or one that is none of Prism's.
+    pub killed: bool,
     refused: bool,
 }
 
@@ -38,7 +27,7 @@ impl Hits {
     pub fn lacked_memory(self, exit: ExitStatus) -> bool {
         // A shell tells of a killed program by its own status.
         let by_kill = [ExitStatus::Signal(9), ExitStatus::Code(137)].contains(&exit);
-        self.killed == Killed::Yes || self.killed == Killed::Perhaps && by_kill
+        self.killed && by_kill
     }
 }
 
@@ -57,7 +46,7 @@ impl SharedLimits {
             true => "this container",
             false => "this account or service",
         };
-        if hits.killed != Killed::No {
+        if hits.killed {
             let memory = match self.memory.limit {
                 Some(limit) => format!("the {} of memory of {whose}", size(limit)),
                 None => "the machine's memory".to_owned(),
@@ -89,15 +78,8 @@ impl Supervisor {
         if !killed && !refused {
             return;
         }
-        let live = self.runs.iter().flatten();
-        let apart = live.filter(|run| !matches!(run.kind, Kind::Exec(_)));
-        let killed = match (killed, apart.count()) {
-            (false, _) => Killed::No,
-            (true, 1) => Killed::Yes,
-            (true, _) => Killed::Perhaps,
-        };
         for run in self.runs.iter_mut().flatten() {
-            run.hits.killed = run.hits.killed.max(killed);
+            run.hits.killed |= killed;
             run.hits.refused |= refused;
         }
     }

@@ -175,7 +175,7 @@ fn programs_find_what_every_machine_has() {
 python3 -c 'import socket, pty; print(socket.gethostbyname(socket.gethostname())); pty.openpty()'
 getent hosts localhost > /dev/null
 test -s /etc/os-release && test -r /etc/mtab
-grep -v ':[*]:' /etc/shadow || ls /etc | grep -E 'sudoers|ssh|machine-id' || echo nothing of the host";
+grep -v ':[*]:' /etc/shadow || ls -A /etc/sudoers.d | grep . || ls /etc | grep -E 'sudoers$|ssh|machine-id' || echo nothing of the host";
     let report = node.run(node.task("look", Sandboxed, script));
     let said = format!(
         "{} {}",

@@ -14,6 +14,9 @@ use crate::settings::{Globals, Target};
 /// How long a server is given to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The check that a node is not too full to begin work.
+const ROOM: &str = "room";
+
 /// Whether a known cluster answers.
 pub struct Reach {
     pub name: String,
@@ -105,11 +108,16 @@ pub async fn lacks_here(client: &Client) -> Vec<String> {
         .nodename()
         .to_string_lossy()
         .into_owned();
-    let here = nodes
-        .into_iter()
-        .filter_map(|node| node.facts)
-        .filter(|facts| facts.hostname == host);
-    here.flat_map(|facts| facts.sandbox).collect()
+    let mut lacks = Vec::new();
+    for node in nodes {
+        if let Some(facts) = node.facts.filter(|facts| facts.hostname == host) {
+            lacks.extend(facts.sandbox);
+            if node.readings.is_some_and(|readings| readings.pressure) {
+                lacks.push(format!("{ROOM}: it begins nothing new while its memory or the disk of its data is nearly full; see: prismctl node top"));
+            }
+        }
+    }
+    lacks
 }
 
 /// What a server or worker of this machine lacks and this shell does not.
@@ -117,7 +125,10 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
     let mut lacks = Vec::new();
     let mut add = |role: &str, found: String, name: &str, lost: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {
-            let when = format!("from a restart of the {role} while nothing runs");
+            let when = match name {
+                ROOM => "at once".to_owned(),
+                _ => format!("from a restart of the {role} while nothing runs"),
+            };
             lacks.push(Capability {
                 name: format!("{role}-{name}"),
                 works: false,

@@ -29,10 +29,21 @@ Everything is tried rather than read from version numbers. It ends with 1 when
 something is missing without which no sandbox can run.")]
 pub struct DoctorArgs {}
 
-/// Where a server that is started from this shell keeps its data.
+/// Where this account's server keeps its data.
 fn server_data() -> Option<PathBuf> {
     let told = std::env::var_os("PRISM_DATA_DIR").and_then(|dir| std::path::absolute(dir).ok());
-    told.or_else(|| dirs::of_servers(false).ok())
+    told.or_else(data_of_settings)
+        .or_else(|| dirs::of_servers(false).ok())
+}
+
+/// What the settings of the machine's own server name, which is root's.
+fn data_of_settings() -> Option<PathBuf> {
+    let file = Path::new(dirs::SETTINGS);
+    let settings: toml::Table = std::fs::read_to_string(file).ok()?.parse().ok()?;
+    let data = file
+        .with_file_name("")
+        .join(settings.get("data_dir")?.as_str()?);
+    rustix::process::geteuid().is_root().then_some(data)
 }
 
 /// Whether sandboxes can have their files in a directory; also where the look failed before it came to that, as on a full disk.
@@ -115,7 +126,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
         out.doc(&document(&host, &capabilities, &contexts), Table::fields)?;
     }
     if prism_sandbox::own_server_ends_at_logout() {
-        out.note("this account's server ends with all its work at the last logout, unless: loginctl enable-linger");
+        out.note("this account's server ends with all its work at the last logout, unless: sudo loginctl enable-linger $(id -un)");
     }
     if let Some(trouble) = file_trouble {
         out.note(&trouble);

@@ -58,14 +58,28 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
     Ok(printed.exit() == Exit::Ok)
 }
 
+/// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
+const OF_MACHINE: [&str; 3] = ["may be missing", "processes and threads", "mounted noexec"];
+
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.
 ///
 /// # Errors
 /// What the server says.
 pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure> {
     let tasks = result::first_tasks(server, id, None).await?;
-    if tasks.iter().any(|task| task.status != TaskState::Completed) {
-        out.note(out.rendered(&job::task_table(&tasks)).trim_end());
+    let has_failed = tasks.iter().any(|task| task.status != TaskState::Completed);
+    let table = out.rendered(&job::task_table(&tasks));
+    if has_failed {
+        out.note(table.trim_end());
+    }
+    let notes = tasks
+        .iter()
+        .filter_map(|task| task.message.as_deref()?.lines().next());
+    let is_shown = |note: &str| has_failed && table.contains(note);
+    for note in notes.filter(|note| OF_MACHINE.iter().any(|said| note.contains(said))) {
+        if !is_shown(note) {
+            out.note(note);
+        }
     }
     Ok(result::seem_lost(&tasks))
 }

@@ -211,7 +211,11 @@ impl Home {
                 .trim()
                 .parse::<u32>()
                 .map_or(String::new(), |p| format!(" (pid {p})"));
-            let text = format!("this file is already running{pid}; nothing was started");
+            let place = match prism_sandbox::in_container() {
+                true => " in this container or another with the same volume",
+                false => "",
+            };
+            let text = format!("this file is already running{pid}{place}; nothing was started");
             let job = self.job().map_or("NAME".to_owned(), |(_, name)| name);
             Failure::failed(Fault::DataInUse, text).next(format!(
                 "see how it goes with `prismctl job logs {job} --follow`, or end it with Ctrl-C where it runs"

@@ -91,8 +91,14 @@ spec:
       containers:
         - name: prismd
           image: prism
-          # A node's name may have dots, and a machine's name here has none.
-          command: [sh, -c, 'exec prismd --name="$(echo "$NODE" | tr . -)"']
+          # A node's name may have dots and 253 letters; a machine's name here has no dots, and 63.
+          command:
+            - sh
+            - -c
+            - |
+              name=$(echo "$NODE" | tr . -)
+              [ ${#name} -le 63 ] || name=$(echo "$name" | cut -c 1-54)-$(echo "$NODE" | sha256sum | cut -c 1-8)
+              exec prismd --name="$name"
           env:
             - {name: PRISM_ROLE, value: worker}
             - {name: PRISM_JOIN, value: 'server-0.server.prism.svc:4200'}

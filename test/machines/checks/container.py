@@ -23,6 +23,12 @@ def digits():
     same(len(told), 0 if OPEN else 1, f"lines that say it, of {said!r}")
 
 
+@check("a plain task can make sockets among its temporary files", PLAIN)
+def sockets():
+    run(["prismctl", "run", "--local", "--", "python3", "-c", "import multiprocessing; multiprocessing.Manager().dict()"])
+    same(run("find /tmp -maxdepth 1 -type l"), "", "links that are left")
+
+
 @check("doctor in an open container says that sandboxes run", OPEN)
 def doctor():
     run("prismctl doctor")

@@ -27,6 +27,7 @@ mod probe;
 mod procfs;
 mod scratch;
 mod seccomp;
+mod short_path;
 mod slots;
 mod subids;
 mod supervisor;

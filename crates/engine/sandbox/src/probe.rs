@@ -37,7 +37,8 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
         }
         // Nothing runs without one; why it does not start may be among what is missing.
         Err(e) => std::iter::once(broken(e.to_string()))
-            .chain(parts())
+            // Whether ids have to be mapped at all only a supervisor finds out.
+            .chain(parts().into_iter().filter(|p| p.name != "idmapped-mounts"))
             .collect(),
     };
     // An overlay leaves directories there that only this way removes.

@@ -30,6 +30,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     for volume in launch.volumes() {
         show(&volume, &work)?;
     }
+    let temporary = crate::short_path::make(&temporary, &launch.logs);
     let text = |path: &Path| path.to_str().map(str::to_owned);
     let (work, temporary) = text(&work)
         .zip(text(&temporary))

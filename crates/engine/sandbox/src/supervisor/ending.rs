@@ -89,6 +89,7 @@ impl Supervisor {
         }
         if run.kind == Kind::Plain {
             self.kill_rest(&run);
+            crate::short_path::remove(&run.logs);
         }
         // Nothing of it runs any more: the next begins while this one's affairs are put in order.
         self.by_id.remove(&run.id);

@@ -1,0 +1,38 @@
+//! A short name for a plain run's place for temporary files. Programs make sockets there, whose whole path may have 107 bytes.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::{Path, PathBuf};
+
+/// Leaves room for what Python and browsers put behind it.
+const SHORT: usize = 48;
+
+/// Where the link of a run may be, which is known by the place of its logs. A read-only container may write only in the second.
+fn links(logs: &Path) -> [PathBuf; 2] {
+    let mut hasher = DefaultHasher::new();
+    logs.hash(&mut hasher);
+    let name = format!("prism-{:016x}", hasher.finish());
+    ["/tmp", "/dev/shm"].map(|dir| Path::new(dir).join(&name))
+}
+
+/// The directory by a short path, or as it is where no link can be made.
+pub fn make(dir: &Path, logs: &Path) -> PathBuf {
+    let leads_there = |link: &PathBuf| {
+        // It may be there from before; one of another account is never used.
+        let own = rustix::process::geteuid().as_raw();
+        symlink(dir, link).is_ok()
+            || link.symlink_metadata().is_ok_and(|meta| meta.uid() == own)
+                && link.read_link().is_ok_and(|to| to == dir)
+    };
+    let is_long = dir.as_os_str().len() > SHORT;
+    let link = is_long.then(|| links(logs).into_iter().find(leads_there));
+    link.flatten().unwrap_or_else(|| dir.to_owned())
+}
+
+/// The run is over.
+pub fn remove(logs: &Path) {
+    for link in links(logs) {
+        let _there_was_none = fs::remove_file(link);
+    }
+}

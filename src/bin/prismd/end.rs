@@ -11,12 +11,24 @@ use prism_sandbox::{Config, FileOp, Helpers, ProcessRuntime};
 /// What a running server or worker holds in its directory.
 const LOCKS: [&str; 2] = ["store/lock", "node.lock"];
 
+/// Why not, for people.
+pub(crate) enum NotEnded {
+    Served(String),
+    Failed(String),
+}
+
+impl From<String> for NotEnded {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
 /// Ends all runs of these data directories; answers how many there were. Where a server or worker is running it is left alone, which is
 /// an error if there is nothing else or if the directory was `named`.
 pub(crate) fn end(
     (directories, named): &(Vec<PathBuf>, bool),
     removes: bool,
-) -> Result<usize, String> {
+) -> Result<usize, NotEnded> {
     let mut ended = None;
     let mut running = None;
     for data in directories {
@@ -26,7 +38,8 @@ pub(crate) fn end(
                 return Err(format!(
                     "{} has no data of a server or worker; nothing was ended",
                     data.display()
-                ));
+                )
+                .into());
             }
             continue;
         }
@@ -51,9 +64,9 @@ pub(crate) fn end(
         ended = Some(ended.unwrap_or(0) + live);
     }
     match (ended, running) {
-        (None | Some(0), Some(data)) => Err(format!(
+        (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
             "the server or worker of {data} is running and would start its work again: stop it first; nothing of it was ended"
-        )),
+        ))),
         _ => Ok(ended.unwrap_or(0)),
     }
 }

@@ -125,7 +125,10 @@ fn without_server(args: &Args) -> Option<ExitCode> {
             let _ = writeln!(std::io::stdout(), "ended what ran here: {ended}");
             ExitCode::SUCCESS
         }
-        Err(why) => prism_cli::fail(Reason::Internal.as_code(), 1, &why, None),
+        Err(end::NotEnded::Served(why)) => {
+            prism_cli::fail(Fault::DataInUse.as_code(), 1, &why, None)
+        }
+        Err(end::NotEnded::Failed(why)) => prism_cli::fail(Fault::DataDir.as_code(), 1, &why, None),
     })
 }
 
@@ -193,6 +196,9 @@ fn node_config(settings: &Settings) -> NodeConfig {
 async fn serve(settings: Settings) -> Result<(), Failed> {
     if let Ok(usual) = places::default_data_dirs() {
         end::warn_of_others(&settings.data_dir, &usual);
+    }
+    if notify::is_service() {
+        places::note_service(&settings.data_dir);
     }
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {

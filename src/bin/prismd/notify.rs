@@ -9,6 +9,11 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 /// Names the socket that is told.
 const VARIABLE: &str = "NOTIFY_SOCKET";
 
+/// Whether systemd has started this server.
+pub(crate) fn is_service() -> bool {
+    std::env::var_os(VARIABLE).is_some()
+}
+
 /// Ready for work. Without the variable nobody wants to know.
 pub(crate) fn ready() {
     if let Some(socket) = std::env::var_os(VARIABLE)

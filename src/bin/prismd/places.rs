@@ -90,15 +90,39 @@ fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
     }))
 }
 
-/// Where a server and a worker of this account keep their data unless told otherwise, and where `prismctl run` without a server does.
+/// A link beside the usual places to the data of this account's service, where that is elsewhere.
+const OF_SERVICE: &str = "service";
+
+/// Lets `prismd end` find the data of a service, whose variables and flags it does not have.
+pub(crate) fn note_service(data: &Path) {
+    let Ok(base) = dirs::of_servers(false) else {
+        return;
+    };
+    let link = base.join(OF_SERVICE);
+    let is_usual = ["server", "worker"].map(|name| base.join(name));
+    if is_usual.iter().any(|usual| usual == data) || link.read_link().is_ok_and(|to| to == data) {
+        return;
+    }
+    if link.is_symlink() {
+        let _then_making_it_fails = std::fs::remove_file(&link);
+    }
+    let made = dirs::make_private(&base).and_then(|()| std::os::unix::fs::symlink(data, &link));
+    if let Err(e) = made {
+        tracing::warn!(error = %e, "prismd end will find this server's work only by --data-dir");
+    }
+}
+
+/// Where a server and a worker of this account keep their data unless told otherwise, where its service does, and where `prismctl run` without a server does.
 pub(crate) fn default_data_dirs() -> Result<Vec<PathBuf>, String> {
     let usual = [Mode::Bootstrap, Mode::Worker].map(default_data_dir);
     let runs = dirs::state().and_then(|state| std::fs::read_dir(state.join("run")).ok());
     let runs = runs.into_iter().flatten().flatten();
+    let of_service = dirs::of_servers(false).map(|base| base.join(OF_SERVICE).read_link());
     usual
         .into_iter()
         // An account without a home may have runs and no place for a server.
         .filter(|usual| usual.is_ok() || dirs::state().is_none())
+        .chain(of_service.into_iter().flatten().map(Ok))
         .chain(runs.map(|run| Ok(run.path().join("node"))))
         .collect()
 }

@@ -28,13 +28,16 @@ def accounts_have_sandboxes():
 def logout():
     saves = "trap 'sleep 1; echo all > saved; exit' TERM; touch begun; sleep 500 & wait"
     with open("/tmp/saves", "w", encoding="utf-8") as file:
-        file.write(f"""cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); systemctl --user start prismd
+        file.write(f"""cd; export XDG_RUNTIME_DIR=/run/user/$(id -u)
+systemctl --user set-environment PRISM_DATA_DIR=/home/anna/elsewhere PRISM_NAME=elsewhere; systemctl --user start prismd
+export PRISM_CONTEXT=elsewhere
 prismctl sandbox create --name saves && prismctl sandbox exec -d saves -- sh -c "{saves}"
 prismctl sandbox exec saves -- sh -c 'until [ -e begun ]; do sleep 0.1; done'
 """)
     run("loginctl enable-linger anna && systemctl start user@$(id -u anna) && su anna -c 'sh -e /tmp/saves'")
     run("systemctl stop user@$(id -u anna)")
-    same(run("find /home/anna/.local/state/prism -name saved -exec cat {} +"), "all\n", "what it saved")
+    same(run("find /home/anna/elsewhere -name saved -exec cat {} +"), "all\n", "what it saved")
+    run("rm /home/anna/.config/prism/contexts.toml")
 
 
 @check("a removal ends all that ran and leaves settings and data")

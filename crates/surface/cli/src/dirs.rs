@@ -59,6 +59,15 @@ pub fn config() -> Option<PathBuf> {
     })
 }
 
+/// `~/.config/prism`, if the variable names another place and this account may have a service, which does not see it.
+pub fn usual_config() -> Option<PathBuf> {
+    let has_service = Path::new("/run/systemd/system").exists()
+        && Path::new("/usr/lib/systemd/user/prismd.service").exists()
+        && !rustix::process::geteuid().is_root();
+    let named = told("XDG_CONFIG_HOME").filter(|_| has_service)?;
+    home(".config").filter(|usual| *usual != named)
+}
+
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
 /// with what root has written.
 pub fn state() -> Option<PathBuf> {

@@ -219,9 +219,17 @@ pub fn no_server(job: Option<&str>) -> Failure {
     ))
 }
 
-/// How to use the node that this container or account has already, if it is a worker or another account's server.
+/// How to use the node that this container or account has already, if its context is elsewhere, or it is a worker or another account's server.
 fn node_of_machine() -> Option<String> {
     use std::os::unix::fs::MetadataExt;
+    if let Some(usual) =
+        crate::dirs::usual_config().filter(|dir| dir.join("contexts.toml").exists())
+    {
+        return Some(format!(
+            "{} has contexts, where a service writes that lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
+            usual.display()
+        ));
+    }
     let data = crate::dirs::of_servers(false).ok()?;
     if data.join("worker/node.json").exists() {
         return Some("this machine is a worker: run the command on its server".to_owned());

@@ -5,7 +5,7 @@ use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause};
 use super::output::Stream;
 use super::run::Run;
 use super::shared_limits::SharedLimits;
-use crate::cgroup::Outcome;
+use crate::cgroup::{self, Outcome};
 
 /// A size for people.
 pub fn size(bytes: u64) -> String {
@@ -67,6 +67,15 @@ pub fn name_them(
             n => format!("{n} times"),
         };
         notes.push(format!("{limit} processes and threads was hit {times}"));
+        // The kernel counts a refusal here too where a group above has less room.
+        let is_less = |free: u64| free < u64::from(run.limits.pids);
+        if cgroup::free_processes().is_some_and(is_less)
+            && let Some(all) = cgroup::SharedLimit::processes().limit
+        {
+            notes.push(format!(
+                "more likely that of {all} for all of this account, service or container (TasksMax)"
+            ));
+        }
     }
     let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
     notes.extend(held_back(report, run.limits.cpu).filter(|_| grouped));

@@ -104,21 +104,16 @@ impl Args {
             let data = data_dir(Some(data.clone()), Mode::Bootstrap);
             return Some(data.map(|data| (vec![data], true)));
         }
-        let installed = Path::new(prism_cli::dirs::SETTINGS);
-        let of_file = match &self.config {
-            Some(path) => read_file(path).map(|file| file.data_dir),
-            // Of the machine's own server, which whoever removes Prism by hand means too.
-            None if rustix::process::geteuid().is_root() && installed.exists() => {
-                read_file(installed).map(|file| file.data_dir)
-            }
-            None => Ok(None),
-        };
-        Some(
-            of_file.and_then(|of_file| match self.data_dir.clone().or(of_file) {
-                Some(data) => data_dir(Some(data), Mode::Bootstrap).map(|data| (vec![data], true)),
-                None => default_data_dirs().map(|all| (all, false)),
+        let of_file = self.config.as_deref().map(read_file).transpose();
+        let named = of_file.map(|file| self.data_dir.clone().or(file.and_then(|f| f.data_dir)));
+        Some(named.and_then(|named| match named {
+            Some(data) => data_dir(Some(data), Mode::Bootstrap).map(|data| (vec![data], true)),
+            // The machine's settings may have been edited since its server was started, so they are only one more place to look.
+            None => default_data_dirs().map(|mut all| {
+                all.extend(prism_cli::dirs::of_settings().filter(|data| !all.contains(data)));
+                (all, false)
             }),
-        )
+        }))
     }
 
     /// Where manual pages are to be written, if that is all that is to be done.

@@ -26,7 +26,16 @@ def digits():
 @check("a plain task can make sockets among its temporary files", PLAIN)
 def sockets():
     run(["prismctl", "run", "--local", "--", "python3", "-c", "import multiprocessing; multiprocessing.Manager().dict()"])
+    found = run("prismctl run --local -- sh -c 'touch $TMPDIR/kept; find $TMPDIR -type f'")
+    assert "/kept" in found, found
     same(run("find /tmp -maxdepth 1 -type l"), "", "links that are left")
+
+
+@check("a task that is refused a thread is told of its limits", PLAIN)
+def threads():
+    many = "import threading, time; [threading.Thread(target=time.sleep, args=[1]).start() for _ in range(64)]"
+    said = run(["prismctl", "run", "--local", "--", "python3", "-c", many], status=1)
+    assert "each thread counts 8 MiB" in " ".join(said.split()), said
 
 
 @check("doctor in an open container says that sandboxes run", OPEN)

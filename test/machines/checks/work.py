@@ -59,6 +59,12 @@ def alone():
     assert "running here instead" in said, said
 
 
+@check("root's task is told why it cannot write in a volume in memory", KERNEL < (6, 3) and ROOT, on="bookworm-root")
+def volume():
+    said = run("prismctl run --local --volume $(mktemp -d -p /dev/shm):/data -o json -- touch /data/file", status=1)
+    assert "show it read-only" in said, said
+
+
 @check("a sweep of real digits names the best beam", on="bookworm-root")
 def digits():
     run("prismctl example digits")

@@ -1,4 +1,4 @@
-//! A short name for a plain run's place for temporary files. Programs make sockets there, whose whole path may have 107 bytes.
+//! A short name for a plain run's directory. Programs make sockets among their temporary files, whose whole path may have 107 bytes.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 /// Leaves room for what Python and browsers put behind it.
-const SHORT: usize = 48;
+const SHORT: usize = 44;
 
 /// Where the link of a run may be, which is known by the place of its logs. A read-only container may write only in the second.
 fn links(logs: &Path) -> [PathBuf; 2] {

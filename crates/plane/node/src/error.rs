@@ -13,6 +13,8 @@ use prism_worker::WorkerError;
 /// What to do with a server that was taken out.
 pub const JOIN_ANEW: &str = "on a server of the cluster: prismctl server join-token --role server; then start this one with an empty directory and --token-file FILE";
 
+const AS_IT_SAYS: &str = "do as it says, and start it again";
+
 /// Why a node does not start.
 #[derive(Debug)]
 pub enum NodeError {
@@ -237,9 +239,6 @@ impl NodeError {
             }
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Refused(_) => "start it again",
-            Self::OwnCluster(_) => {
-                "do that and start it again, or use another directory: --data-dir DIR"
-            }
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
                 "take a free port: --serf 0.0.0.0:0"
             }
@@ -279,9 +278,8 @@ impl NodeError {
             Self::Renamed(..) => {
                 "leave --name out: the machine may have another name than its node"
             }
-            Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => {
-                "do as it says, and start it again"
-            }
+            Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => AS_IT_SAYS,
+            Self::OwnCluster(_) => AS_IT_SAYS,
             Self::Member(_) | Self::NoToken => {
                 "on a server: prismctl server join-token; then start this with --token-file FILE"
             }

@@ -130,8 +130,8 @@ async fn site(runs: u32) -> Site {
         memory: Bytes(1 << 50),
         disk: Bytes(0),
     });
-    // Only the first one: what is counted is what a session begins with.
-    config.heartbeat = Millis(3_600_000);
+    // Seldom, as what is counted is what a session begins with; but within the lease, which a slow machine outlasts.
+    config.heartbeat = Millis(5_000);
     (config.pressure_memory, config.pressure_disk) = (1.0, 1.0);
     let script = Arc::new(Script::default());
     let from = script.clone();

@@ -93,7 +93,7 @@ fn own_part(dir: PathBuf) -> PathBuf {
 }
 
 /// Where packages put the settings of the machine's own server.
-pub const SETTINGS: &str = "/etc/prism/prism.toml";
+const SETTINGS: &str = "/etc/prism/prism.toml";
 const OF_MACHINE: &str = "/var/lib/prism";
 /// What every container may write in.
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -129,6 +129,17 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         }
     };
     Ok(base)
+}
+
+/// Where the settings of the machine's own server put its data, for root, whose server that is.
+pub fn of_settings() -> Option<PathBuf> {
+    let settings: toml::Table = std::fs::read_to_string(SETTINGS).ok()?.parse().ok()?;
+    let named = settings.get("data_dir")?.as_str()?;
+    let data = match named.strip_prefix("~/") {
+        Some(beneath) => std::env::home_dir()?.join(beneath),
+        None => Path::new(SETTINGS).parent()?.join(named),
+    };
+    rustix::process::geteuid().is_root().then_some(data)
 }
 
 /// Whether the directory can be used or made. A number without an account, as in a container, has `/` for its home.

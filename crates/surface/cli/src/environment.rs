@@ -32,6 +32,15 @@ const NO_MEMORY: &[&str] = &[
     "insufficient memory for the Java Runtime",
 ];
 
+/// What programs say that were refused a thread.
+const NO_THREAD: &[&str] = &[
+    "can't start new thread",
+    "pthread_create",
+    "unable to create native thread",
+    "failed to spawn thread",
+    "Thread creation failed",
+];
+
 /// What programs say that found no network.
 const NO_NETWORK: &[&str] = &[
     "Failed to connect",
@@ -68,6 +77,13 @@ fn note_missing_of(spec: &JobSpec, message: Option<&str>, origin: &Origin, out: 
     if said(NO_MEMORY) {
         out.note(&format!(
             "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
+            human::size(spec.resources.memory.0)
+        ));
+    }
+    if said(NO_THREAD) {
+        out.note(&format!(
+            "a task has {} processes and threads (`pids`), and without control groups each thread counts 8 MiB of its {} of memory (--memory)",
+            spec.pids,
             human::size(spec.resources.memory.0)
         ));
     }

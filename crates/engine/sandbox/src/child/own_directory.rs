@@ -30,7 +30,8 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     for volume in launch.volumes() {
         show(&volume, &work)?;
     }
-    let temporary = crate::short_path::make(&temporary, &launch.logs);
+    // The link is to the folder above: `cp -r` and `tar` would take one at the end of a path for all that there is.
+    let temporary = crate::short_path::make(scratch, &launch.logs).join("tmp");
     let text = |path: &Path| path.to_str().map(str::to_owned);
     let (work, temporary) = text(&work)
         .zip(text(&temporary))

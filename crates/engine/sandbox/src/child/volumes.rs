@@ -22,11 +22,9 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
     let take = |volume: Volume| {
         let named = format_args!("show {}", volume.path.display());
         if !volume.read_only && matches!(ctx.template.owners, Owners::Given(_)) {
-            return Err(format!(
-                "show {}: before Linux 5.12 tasks of root can write in no folder of the machine: run this as an ordinary account or with \
-                 `isolation: none`, or show it read-only ({}:ro)",
-                volume.path.display(),
-                volume.path.display()
+            return Err(unwritable(
+                &volume,
+                "before Linux 5.12 tasks of root can write in no folder of the machine",
             ));
         }
         let is_folder = fs::metadata(&volume.path).step(named)?.is_dir();
@@ -34,6 +32,12 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
         // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
         let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
         let shown = ids.is_some() && tree.restrict(volume.read_only, ids).is_ok();
+        if ids.is_some() && !shown && !volume.read_only {
+            return Err(unwritable(
+                &volume,
+                "tasks of root cannot write on its kind of file system, on which this kernel maps no ids",
+            ));
+        }
         if !shown {
             tree.restrict(volume.read_only, None).step(named)?;
         }
@@ -44,6 +48,13 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
         })
     };
     launch.volumes().map(take).collect()
+}
+
+fn unwritable(volume: &Volume, why: &str) -> String {
+    let path = volume.path.display();
+    format!(
+        "show {path}: {why}: run this as an ordinary account or with `isolation: none`, or show it read-only ({path}:ro)"
+    )
 }
 
 /// Mounts them in the root that is being built at `root`, over places that are made for them.

@@ -256,6 +256,29 @@ impl Supervisor {
             }
             State::Preparing | State::Running(_) => {}
         }
+        self.find_cause(&mut report, run, outcome);
+        let unhappy = report.exit != ExitStatus::Code(0);
+        let memory = match run.kind {
+            Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
+            _ => run.limits.memory.0,
+        };
+        let files = Files::of(self.table[index].room());
+        if report.cause == StopCause::None && !unhappy && files.refused() {
+            // A shell that outlives a program without room for its files ends well, with half of them.
+            report.cause = StopCause::OutOfMemory;
+        }
+        limits::name_them(
+            &mut report,
+            run,
+            outcome,
+            (memory, files),
+            self.shared_limits.as_ref(),
+        );
+        report
+    }
+
+    /// Why a run ended that nothing here has ended.
+    fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: Outcome) {
         let unhappy = report.exit != ExitStatus::Code(0);
         // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
         // program's.
@@ -279,24 +302,6 @@ impl Supervisor {
         if run.kind == Kind::Plain && report.detail.is_empty() {
             report.detail = hints::of_status(report.exit, &self.home.dir).unwrap_or_default();
         }
-
-        let memory = match run.kind {
-            Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
-            _ => run.limits.memory.0,
-        };
-        let files = Files::of(self.table[index].room());
-        if report.cause == StopCause::None && !unhappy && files.refused() {
-            // A shell that outlives a program without room for its files ends well, with half of them.
-            report.cause = StopCause::OutOfMemory;
-        }
-        limits::name_them(
-            &mut report,
-            run,
-            outcome,
-            (memory, files),
-            self.shared_limits.as_ref(),
-        );
-        report
     }
 
     fn outcome(&self, run: &Run) -> Outcome {

@@ -247,12 +247,11 @@ impl Supervisor {
             (no_namespaces.is_none(), args.user.is_some()),
             seed,
         )?;
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)
-            .map_err(|e| err("make an epoll", e.into()))?;
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
         let mut this = Self {
             proof,
             idle: args.idle,
-            epoll,
+            epoll: epoll.map_err(|e| err("make an epoll", e.into()))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
             wake: wake().map_err(|e| err("make an eventfd", e))?,
             table: table::map(MAX_RUNS + makers::MOST).map_err(|e| err("map the table", e))?,

@@ -179,6 +179,10 @@ fn without_users(given: bool) -> Capability {
             "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
              setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }
+        true if Path::new("/usr/bin/newuidmap").exists() => {
+            "newuidmap and newgidmap refuse: they have to be set-uid root, and work neither after newgrp or sg nor in a service with \
+             NoNewPrivileges"
+        }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
         false => {
             "install uidmap, and give this account a range that is nobody else's in /etc/subuid and /etc/subgid: \

@@ -32,18 +32,8 @@ pub struct DoctorArgs {}
 /// Where this account's server keeps its data.
 fn server_data() -> Option<PathBuf> {
     let told = std::env::var_os("PRISM_DATA_DIR").and_then(|dir| std::path::absolute(dir).ok());
-    told.or_else(data_of_settings)
+    told.or_else(dirs::of_settings)
         .or_else(|| dirs::of_servers(false).ok())
-}
-
-/// What the settings of the machine's own server name, which is root's.
-fn data_of_settings() -> Option<PathBuf> {
-    let file = Path::new(dirs::SETTINGS);
-    let settings: toml::Table = std::fs::read_to_string(file).ok()?.parse().ok()?;
-    let data = file
-        .with_file_name("")
-        .join(settings.get("data_dir")?.as_str()?);
-    rustix::process::geteuid().is_root().then_some(data)
 }
 
 /// Whether sandboxes can have their files in a directory; also where the look failed before it came to that, as on a full disk.

@@ -331,6 +331,15 @@ fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
     if !paths.is_empty() {
         let files = paths.iter().map(|path| {
             let is_elsewhere = || {
+                if path.canonicalize().ok() == std::env::current_dir().ok() {
+                    let text = format!(
+                        "--file {}: this folder is not sent as a whole",
+                        path.display()
+                    );
+                    return Failure::usage(text).next(
+                        "name the files and folders in it that tasks need, each with --file",
+                    );
+                }
                 let text = format!(
                     "--file {}: it does not lie beneath this folder",
                     path.display()

@@ -86,6 +86,8 @@ fn who_waits_for_a_job_goes_on_waiting_through_a_restart() {
     let resources = json!({"cpu": "100m", "memory": "32Mi"});
     let id = server.submit(&json!({"job": "long", "command": "sleep 4", "resources": resources}));
     let waiting = server.place.start("prismctl", &["job", "wait", &id]);
+    // A server that was never reached is not waited for.
+    until("it waits", || waiting.stderr().contains("/1").then_some(()));
     let token = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
     server.stop().expect(0);
     let started = server.try_start(&[&format!("--api={api}")], &[]);

@@ -24,6 +24,7 @@ usage: cargo xtask COMMAND
 
   test [--require all] [GROUP...]   run every group of tests, or some; skipped ones are named with the reason
                                     (--require all: a skipped group is a failure)
+  test --long [GROUP...]            the same at full size: every failpoint, guide and check of the machines, and rustdoc
   test --list                       name the groups
   test --times [GROUP...]           and say which programs took longest
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs
@@ -39,7 +40,6 @@ usage: cargo xtask COMMAND
                                     once (--store etcd: the same on an etcd of three members, which is killed too)
   package [--out DIR]               make a Debian package and an archive that install Prism, in target/package unless said
   machines [anna@]SUITE [COMMAND]   boot a Debian (bullseye, bookworm or trixie) as root or anna; what was built is in /files
-  machines --long                   every check of Prism on each Debian and in containers
   plots [--kept]                    run the benches that have a curve and draw docs/performance (--kept: only draw)
 ";
 

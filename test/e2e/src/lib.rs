@@ -27,3 +27,8 @@ pub use procs::{Process, alive, beneath, kill, kill_group, supervisor};
 pub use program::{Output, Running};
 pub use server::{Server, Shared};
 pub use wait::{LIMIT, until, until_within};
+
+/// Whether tests run at full size, as `cargo xtask test --long` asks.
+pub fn is_long() -> bool {
+    std::env::var_os("PRISM_TEST_LONG").is_some_and(|value| value == "1")
+}

@@ -1,4 +1,5 @@
-//! Promise: an accepted job of 100,000 tasks is recorded task by task, each once, though `prismd` is killed meanwhile.
+//! Promise: an accepted job of 100,000 tasks is recorded task by task, each once, though `prismd` is killed meanwhile. A fifth of them
+//! without `--long`.
 
 use std::time::Duration;
 
@@ -7,12 +8,6 @@ use serde_json::Value;
 
 /// Longest time of the whole array.
 const ARRAY: Duration = Duration::from_secs(1_200);
-
-/// The size; smaller where the same is run a second time, as another user.
-fn size() -> u64 {
-    std::env::var("PRISM_E2E_ARRAY")
-        .map_or(100_000, |n| n.parse().expect("PRISM_E2E_ARRAY is a number"))
-}
 
 fn completed(server: &Server, job: &str) -> u64 {
     let view = server
@@ -26,15 +21,15 @@ fn completed(server: &Server, job: &str) -> u64 {
 
 #[test]
 fn every_task_of_a_large_array_is_recorded_once_though_prismd_is_killed_twice() {
-    let count = size();
-    // In full as plain processes, which are started faster; the smaller array of the second time is one of sandboxes.
-    let (mut server, isolation) = if count > 50_000 {
+    // Root's are plain processes, which are started faster; the smaller array of an ordinary user is one of sandboxes.
+    let (mut server, isolation, all) = if rustix::process::geteuid().is_root() {
         let mut server = Server::started_as(&["dev", "--allow-plain"]);
         server.restart();
-        (server, "none")
+        (server, "none", 100_000)
     } else {
-        (Server::start(), "sandbox")
+        (Server::start(), "sandbox", 20_000)
     };
+    let count: u64 = if prism_e2e::is_long() { all } else { all / 5 };
     let file = server.place.write(
         "array.yaml",
         format!(

@@ -1,7 +1,7 @@
 //! Promise: whatever step a process fails at, the next start finds everything that was acknowledged, each thing once.
 //!
 //! Each failpoint of `prism-faults` is passed by a small workload with a panic, an abort, a `kill -9` or a failing disk there.
-//! An ordinary user runs each point with one of the four, root with all. What was seen is in `failpoints.json` of the target.
+//! Each point is run with one of the four, or with all under `--long`. What was seen is in `failpoints.json` of the target.
 
 #[path = "failpoints/case.rs"]
 mod case;
@@ -29,9 +29,8 @@ use report::Report;
 const AT_ONCE: usize = 4;
 
 fn cases() -> Vec<Case> {
-    let all =
-        rustix::process::geteuid().is_root() || std::env::var_os("PRISM_FAILPOINTS_ALL").is_some();
     let only = std::env::var("PRISM_FAILPOINTS_ONLY").unwrap_or_default();
+    let all = prism_e2e::is_long() || !only.is_empty();
     let mut cases = Vec::new();
     for (n, point) in prism_faults::POINTS.iter().enumerate() {
         for (m, action) in Action::ALL.into_iter().enumerate() {

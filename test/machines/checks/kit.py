@@ -15,7 +15,7 @@ WHO = "root" if ROOT else "an account"
 KERNEL = tuple(int(n) for n in platform.release().split("-")[0].split(".")[:2])
 # An ordinary account has sandboxes from this kernel on.
 SANDBOXES = ROOT or KERNEL >= (5, 11)
-LONG = os.environ.get("PRISM_MACHINES_LONG") == "1"
+LONG = os.environ.get("PRISM_TEST_LONG") == "1"
 SYSTEM = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
 PLACE = f"{SYSTEM.get('VERSION_CODENAME', 'bullseye')}-{'root' if ROOT else 'anna'}"
 CHECKS = []

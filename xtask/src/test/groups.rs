@@ -47,7 +47,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "doc",
-        about: "rustdoc without warnings",
+        about: "rustdoc without warnings; when named, or with --long",
         needs_build: false,
         beside: Beside::Waiting,
         run: doc,
@@ -77,7 +77,7 @@ pub const GROUPS: &[Group] = &[
         name: "store-etcd",
         about: "the store, and servers, on a real etcd: conformance, leaders, kills, limits, TLS",
         needs_build: true,
-        beside: Beside::Nothing,
+        beside: Beside::Working,
         run: store_etcd,
     },
     Group {
@@ -91,7 +91,7 @@ pub const GROUPS: &[Group] = &[
         name: "lan",
         about: "servers that find each other on a local network, in a namespace of its own",
         needs_build: true,
-        beside: Beside::Nothing,
+        beside: Beside::Working,
         run: lan,
     },
     Group {
@@ -138,7 +138,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 4 minutes, or PRISM_CHAOS_MINUTES",
+        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 3 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
         beside: Beside::Working,
         run: chaos,
@@ -391,7 +391,8 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
         Ok(text) => text
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
-        Err(_) => 4,
+        Err(_) if super::is_long() => 10,
+        Err(_) => 3,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));
@@ -444,9 +445,11 @@ const AS_USER_TOO: &[&str] = &[
     "sandboxes",
     "shutdown",
     "surface",
-    "sweep_killed",
     "sweeps",
 ];
+
+/// The same with `--long`: what takes long, and asks nothing of a user that the others do not.
+const AS_USER_IF_LONG: &[&str] = &["sweep_killed"];
 
 fn as_user(session: &Session<'_>, wanted: Kind) -> Result<Outcome> {
     if wanted == Kind::EndToEnd && !is_root() {
@@ -459,7 +462,9 @@ fn as_user(session: &Session<'_>, wanted: Kind) -> Result<Outcome> {
         None => {
             let mut programs = of(session, wanted)?;
             if wanted == Kind::EndToEnd {
-                programs.retain(|p| AS_USER_TOO.contains(&p.target.as_str()));
+                let more = super::is_long().then_some(AS_USER_IF_LONG);
+                let names = [AS_USER_TOO, more.unwrap_or_default()].concat();
+                programs.retain(|p| names.contains(&p.target.as_str()));
             }
             session.tests(&programs, As::User)
         }

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use super::XTASK;
 use super::groups::missing;
 use super::report::{Counts, Outcome};
 use super::session::{Session, is_root};
 use crate::repo::Repo;
 use crate::{pass_on, process};
 
-/// This program, which the build may have replaced since it was started.
-const XTASK: &str = "/proc/self/exe";
 /// Each Debian that the package is for.
 const SUITES: [&str; 3] = ["bullseye", "bookworm", "trixie"];
 /// What the scripts call, apart from what every Debian has.
@@ -29,8 +28,6 @@ const TOOLS: &[&str] = &[
 ];
 /// Longest time of one machine: its disk, its boot and its checks.
 const LIMIT: Duration = Duration::from_secs(1_800);
-/// Set, to 1, for all checks on all machines and the whole sweep.
-const LONG: &str = "PRISM_MACHINES_LONG";
 
 /// Makes the package that the machines install. Before anything else runs: it links the programs once more, in their place.
 pub fn package(session: &Session<'_>) -> Result<Outcome> {
@@ -134,15 +131,11 @@ fn counted(place: &str, command: &mut Command, scratch: &Path) -> Result<Outcome
     Ok(Outcome::Ran { counts, ok, output })
 }
 
-/// `cargo xtask machines`: everything on every machine, or one machine to look at.
+/// `cargo xtask machines`: one machine to look at.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    if args == ["--long"] {
-        let groups = ["test", "machines", "containers"];
-        return pass_on(Command::new(XTASK).args(groups).env(LONG, "1"));
-    }
     let Some((place, line)) = args.split_first() else {
         bail!(
-            "usage: cargo xtask machines --long, or [anna@]SUITE [COMMAND], where SUITE is bullseye, bookworm or trixie"
+            "usage: cargo xtask machines [anna@]SUITE [COMMAND], where SUITE is bullseye, bookworm or trixie"
         );
     };
     if let Some(why) = cannot() {

@@ -7,12 +7,13 @@ mod readme;
 mod report;
 mod session;
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+use crate::pass_on;
 use crate::repo::Repo;
 use groups::{Beside, GROUPS, Group};
 use report::{Outcome, Report};
@@ -20,6 +21,16 @@ use session::Session;
 
 /// How many programs `--times` names.
 const SLOWEST: usize = 40;
+/// This program, which the build may have replaced since it was started.
+const XTASK: &str = "/proc/self/exe";
+/// Set to 1 by `--long`, for this program and every test that has a long form.
+const LONG: &str = "PRISM_TEST_LONG";
+/// Groups that run when they are named, or with `--long`.
+const ONLY_LONG: &[&str] = &["doc"];
+
+fn is_long() -> bool {
+    std::env::var_os(LONG).is_some_and(|value| value == "1")
+}
 
 struct Wanted {
     require_all: bool,
@@ -34,6 +45,10 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
             println!("{:<14}{}", group.name, group.about);
         }
         return Ok(ExitCode::SUCCESS);
+    }
+    if args.iter().any(|a| a == "--long") {
+        let others = args.iter().filter(|a| *a != "--long");
+        return pass_on(Command::new(XTASK).arg("test").args(others).env(LONG, "1"));
     }
     let wanted = parse(args)?;
     let mut session = Session::new(repo)?;
@@ -114,7 +129,8 @@ fn parse(args: &[String]) -> Result<Wanted> {
         }
     }
     if wanted.groups.is_empty() {
-        wanted.groups = GROUPS.iter().collect();
+        let is_due = |group: &&Group| is_long() || !ONLY_LONG.contains(&group.name);
+        wanted.groups = GROUPS.iter().filter(is_due).collect();
     }
     Ok(wanted)
 }

@@ -18,8 +18,10 @@ use crate::repo::Repo;
 const ACCOUNT: &str = "prism-test";
 const NOBODY: u32 = 65_534;
 
-/// Longest time of a build, a lint or one test program.
+/// Longest time of a lint or one test program.
 pub const LIMIT: Duration = Duration::from_secs(1_500);
+/// Longest time of the build. A compiler does not hang as a test may: it is slow on a slow machine.
+const BUILD_LIMIT: Duration = Duration::from_secs(3 * 3_600);
 
 /// As whom a test program runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,7 +83,7 @@ impl<'a> Session<'a> {
 
     /// Builds everything.
     pub fn build(&mut self) -> Result<Outcome> {
-        let ended = self.run(self.repo.cargo().args(build::ARGS))?;
+        let ended = self.run_within(self.repo.cargo().args(build::ARGS), BUILD_LIMIT)?;
         if ended.ok {
             self.built = Some(Arc::new(build::read(&ended.output)?));
         }
@@ -237,8 +239,6 @@ impl<'a> Session<'a> {
             .arg(&own)
             .current_dir(&stage)
             .env("CARGO_MANIFEST_DIR", &stage)
-            // The large array runs in full once, and shorter the second time.
-            .env("PRISM_E2E_ARRAY", "20000")
             .env("PRISM_BIN_DIR", &stage)
             .env("PRISM_REPO_DIR", &stage);
         Ok(command)

@@ -28,7 +28,7 @@ spec:
   clusterIP: None
   # The server is reached at its name before it is ready, by itself.
   publishNotReadyAddresses: true
-  selector: {app: prism-server}
+  selector: {app: prism-server, statefulset.kubernetes.io/pod-name: server-0}
   ports:
     - {name: api, port: 8008}
     - {name: join, port: 4200}
@@ -40,6 +40,8 @@ metadata:
   namespace: prism
 spec:
   serviceName: server
+  # Further servers join in another way: docs/guides/servers.md.
+  replicas: 1
   selector:
     matchLabels: {app: prism-server}
   template:
@@ -50,6 +52,18 @@ spec:
       containers:
         - name: prismd
           image: prism
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -c
+            - |
+              [ "$POD" = server-0 ] || { echo "error: $POD would begin a cluster of its own: scale to 1 replica, and see docs/guides/servers.md" >&2; exit 2; }
+              exec sh /usr/share/prism/container-entrypoint "$@"
+            - sh
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
           args:
             - --bootstrap
             - --api=0.0.0.0:8008
@@ -91,6 +105,7 @@ spec:
       containers:
         - name: prismd
           image: prism
+          imagePullPolicy: IfNotPresent
           # A node's name may have dots and 253 letters; a machine's name here has no dots, and 63.
           command:
             - sh

@@ -1,7 +1,7 @@
 //! Tells people, systemd and `prismctl` that a server is ready and how to reach it, and keeps its context true while it runs.
 
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use prism_cli::context::{self, Context, ContextError};
 use prism_node::{Credentials, Node};
@@ -18,7 +18,11 @@ fn reached(node: &Node) -> String {
     let scheme = if node.tls { "https" } else { "http" };
     let here = match ip {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        // Where IPv6 is switched off, `[::]` is still listened at, and reached by IPv4 only.
+        IpAddr::V6(ip) if ip.is_unspecified() => match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
+            Ok(_) => Ipv6Addr::LOCALHOST.into(),
+            Err(_) => Ipv4Addr::LOCALHOST.into(),
+        },
         ip => ip,
     };
     format!("{scheme}://{}", SocketAddr::new(here, port))
@@ -47,7 +51,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
             (Ok((path, name, true)), before)
         }
         _ => (
-            context::save_started(settings.name.as_ref(), own.clone()),
+            context::save_started(settings.name.as_ref(), own.clone(), !notify::is_service()),
             None,
         ),
     };

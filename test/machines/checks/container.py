@@ -31,6 +31,24 @@ def sockets():
     same(run("find /tmp -maxdepth 1 -type l"), "", "links that are left")
 
 
+@check("a plain task finds the packages that its caller finds", PLAIN)
+def packages():
+    own = f"HOME={os.getcwd()}/home PYTHONPATH={os.getcwd()}/modules"
+    run(f"export {own}; site=$(python3 -m site --user-site); mkdir -p $site modules; touch $site/installed.py modules/named.py")
+    command = "python3 -c 'import installed, named'"
+    run(f"{own} prismctl run --local -- {command}")
+    with open("none.yaml", "w", encoding="utf-8") as file:
+        json.dump({"job": "none", "isolation": "none", "command": command}, file)
+    said = " ".join(run(f"{own} prismctl run --local none.yaml", status=1).split())
+    run(f"{own} prismctl run --local none.yaml {' '.join(re.findall('--env [^ ]+', said))}")
+
+
+@check("a plain task is not told of what only a sandbox lacks", PLAIN)
+def network():
+    said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)
+    assert "loopback" not in said, said
+
+
 @check("a task that is refused a thread is told of its limits", PLAIN)
 def threads():
     many = "import threading, time; [threading.Thread(target=time.sleep, args=[1]).start() for _ in range(64)]"

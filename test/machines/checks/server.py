@@ -26,9 +26,12 @@ def scratch():
     return set(run(f"cd {DATA} && find . -path '*/scratch/*' -prune 2> /dev/null").split())
 
 
-@check("the server of an account starts", not ROOT)
+@check("the server of an account starts, and leaves the context in use alone", not ROOT)
 def start():
+    run("prismctl context add lab --api http://127.0.0.1:9")
+    assert "sudo systemctl start" in " ".join(run("prismctl --timeout 1s job ls", status=None).split()), "whom it is told to start"
     run("systemctl --user enable --now prismd")
+    run("grep 'current = \"lab\"' ~/.config/prism/contexts.toml && prismctl context use local && prismctl context rm lab")
     run("prismctl info")
 
 

@@ -65,6 +65,13 @@ def volume():
     assert "show it read-only" in said, said
 
 
+@check("root's task is told why it cannot use the folder of an account with a large id", ROOT, on="trixie-root")
+def large_id():
+    run("install -d -o 1234567 large")
+    said = run("prismctl run --local --volume large:/data -o json -- touch /data/file", status=1)
+    assert "belongs to the id 1234567" in said, said
+
+
 @check("a sweep of real digits names the best beam", on="bookworm-root")
 def digits():
     run("prismctl example digits")

@@ -9,7 +9,7 @@ use prism_runtime::{
     Scratch, Volume,
 };
 use prism_spec::{
-    ImageRef, IsolationSpec, JobSpec, SandboxSpec, TASK_PATH, TaskCommand, VolumeSpec, of_its_share,
+    ImageRef, IsolationSpec, JobSpec, SandboxSpec, TaskCommand, VolumeSpec, of_its_share,
 };
 use prism_types::{Bytes, JobId, Resources, RunId, SandboxId, TaskRef};
 
@@ -103,29 +103,6 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
     }
 }
 
-/// The environment of a task that is a plain process of whoever started this node: programs and their libraries are found where they are for
-/// that person, such as in an environment of Python, unless the job says where.
-fn of_caller(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
-    let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
-    let Some(path) = env.iter_mut().find(|pair| usual(pair)) else {
-        return env;
-    };
-    if let Ok(own) = std::env::var("PATH") {
-        path.1 = own;
-    }
-    for name in [
-        "LD_LIBRARY_PATH",
-        "JAVA_HOME",
-        "VIRTUAL_ENV",
-        "CONDA_PREFIX",
-    ] {
-        if let (Ok(own), false) = (std::env::var(name), env.iter().any(|(n, _)| n == name)) {
-            env.push((name.to_owned(), own));
-        }
-    }
-    env
-}
-
 /// Where a task writes.
 fn scratch_of(config: &Config, id: &RunId, given: &Resources, isolation: Isolation) -> Scratch {
     let memory = given.memory.max(MEMORY_MIN);
@@ -206,7 +183,7 @@ pub(crate) fn task(
     let command = command(job, spec, task)?;
     let (image, image_env) = image(files, &spec.image)?;
     let own_env = if plain_instead {
-        of_caller(command.env)
+        crate::caller::environment(command.env)
     } else {
         command.env
     };

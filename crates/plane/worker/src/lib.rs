@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod caller;
 mod channels;
 mod config;
 mod facts;

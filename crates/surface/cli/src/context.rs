@@ -233,7 +233,7 @@ fn is_anothers(known: &Context, started: &Context) -> bool {
 }
 
 /// Adds or renews the context of a server that has started: under its name, else the one that it had, else `local`. `prismctl` goes on with
-/// the one that it uses, unless this one is new. Where another server has the name, this one gets its port added to it. Answers the name, and
+/// the one that it uses, unless this one is new and started `by_hand`: nobody reads what a service says of that. Where another server has the name, this one gets its port added to it. Answers the name, and
 /// whether this one is current now.
 ///
 /// # Errors
@@ -241,6 +241,7 @@ fn is_anothers(known: &Context, started: &Context) -> bool {
 pub fn save_started(
     given: Option<&Name>,
     mut context: Context,
+    by_hand: bool,
 ) -> Result<(PathBuf, Name, bool), ContextError> {
     let path = path()?;
     let mut current = false;
@@ -281,7 +282,7 @@ pub fn save_started(
             .is_some_and(|name| name.as_str() == DEV);
         let is_free = used.is_none_or(|used| was_dev && is_gone(used));
         let is_new = all.contexts.insert(name.clone(), context).is_none();
-        if is_new || is_free {
+        if (is_new && by_hand) || is_free {
             all.current = Some(name.clone());
         }
         current = all.current.as_ref() == Some(&name);

@@ -67,12 +67,19 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
         return;
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
-        note_missing_of(spec, task.message.as_deref(), origin, out);
+        let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
+        note_missing_of(spec, is_plain, task.message.as_deref(), origin, out);
     }
 }
 
 /// One with an image, or without a sandbox, sees something else.
-fn note_missing_of(spec: &JobSpec, message: Option<&str>, origin: &Origin, out: &Out) {
+fn note_missing_of(
+    spec: &JobSpec,
+    is_plain: bool,
+    message: Option<&str>,
+    origin: &Origin,
+    out: &Out,
+) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_MEMORY) {
         out.note(&format!(
@@ -91,7 +98,14 @@ fn note_missing_of(spec: &JobSpec, message: Option<&str>, origin: &Origin, out: 
         out.note(&hint);
         return;
     }
-    if spec.isolation != IsolationSpec::Sandbox {
+    let is_python = spec.image == ImageRef::Host && said(&MISSING[..1]);
+    if is_python
+        && spec.isolation == IsolationSpec::None
+        && let Some(flags) = own_packages(spec)
+    {
+        out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
+    }
+    if is_plain {
         return;
     }
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
@@ -110,6 +124,26 @@ fn note_missing_of(spec: &JobSpec, message: Option<&str>, origin: &Origin, out: 
     if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
         out.note(&hint);
     }
+}
+
+/// The flags that lead a plain process to this person's packages of Python, as far as the job does not have them.
+fn own_packages(spec: &JobSpec) -> Option<String> {
+    let own = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let base = own("PYTHONUSERBASE").map(PathBuf::from);
+    let base = base.or_else(|| Some(std::env::home_dir()?.join(".local")));
+    let flags = [
+        ("PYTHONPATH", own("PYTHONPATH").map(PathBuf::from)),
+        (
+            "PYTHONUSERBASE",
+            base.filter(|base| base.join("lib").is_dir()),
+        ),
+    ];
+    let flags: Vec<String> = flags
+        .into_iter()
+        .filter(|(name, _)| !spec.env.contains_key(*name))
+        .filter_map(|(name, value)| Some(format!("--env {name}={}", value?.display())))
+        .collect();
+    (!flags.is_empty()).then(|| flags.join(" "))
 }
 
 fn says(message: &str, one_of: &[&str]) -> bool {

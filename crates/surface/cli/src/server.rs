@@ -21,6 +21,8 @@ pub struct Server {
     verbose: bool,
     /// Whether it is the node of a run without a server.
     pub is_embedded: bool,
+    /// Whether that node runs its job as plain processes, for it can make no sandboxes.
+    pub runs_plain: bool,
 }
 
 impl Server {
@@ -60,6 +62,7 @@ impl Server {
             target: target.clone(),
             verbose: out.verbose,
             is_embedded: false,
+            runs_plain: false,
         })
     }
 
@@ -208,7 +211,7 @@ impl From<ClientError> for Failure {
             )
             .next(format!(
                 "start it again as it was started, such as `{}`, or name another with --api or --context",
-                crate::settings::how_to_start("prismd --bootstrap")
+                crate::settings::how_to_start_again(&address)
             )),
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(

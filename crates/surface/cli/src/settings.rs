@@ -240,13 +240,25 @@ fn node_of_machine() -> Option<String> {
 }
 
 /// The command that starts a server here: that of the service, where Prism was installed with one, or another.
-pub fn how_to_start(otherwise: &'static str) -> &'static str {
+fn how_to_start(otherwise: &'static str) -> &'static str {
     let there = |path: &str| std::path::Path::new(path).exists();
     let service = there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system");
     match (service, rustix::process::geteuid().is_root()) {
         (false, _) => otherwise,
         (true, true) => "systemctl start prismd",
         (true, false) => "systemctl --user start prismd",
+    }
+}
+
+/// The command that starts again the server that was at an address. To an account that is the machine's, unless it has one of its own,
+/// whose service takes any port.
+pub fn how_to_start_again(address: &str) -> &'static str {
+    let usual = how_to_start("prismd --bootstrap");
+    let has_own = crate::dirs::of_servers(false).is_ok_and(|data| data.join("server").exists());
+    let is_own = has_own && !address.ends_with(":8008");
+    match usual.contains("--user") && !is_own {
+        true => "sudo systemctl start prismd",
+        false => usual,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path};
 
 use prism_runtime::{Launch, Volume};
@@ -9,6 +10,7 @@ use prism_sys::mounts::{self, Tree};
 
 use super::{Context, Named, Place, Step};
 use crate::owners::Owners;
+use crate::slots::IDS;
 
 /// One of them, taken from the host's tree.
 pub struct Source {
@@ -27,7 +29,11 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
                 "before Linux 5.12 tasks of root can write in no folder of the machine",
             ));
         }
-        let is_folder = fs::metadata(&volume.path).step(named)?.is_dir();
+        let found = fs::metadata(&volume.path).step(named)?;
+        if ctx.template.owners != Owners::Same {
+            has_known_owner(&volume, &found)?;
+        }
+        let is_folder = found.is_dir();
         let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
         // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
         let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
@@ -48,6 +54,18 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
         })
     };
     launch.volumes().map(take).collect()
+}
+
+/// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.
+fn has_known_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
+    let id = found.uid().max(found.gid());
+    if id < IDS || (volume.read_only && found.mode() & 0o004 != 0) {
+        return Ok(());
+    }
+    Err(format!(
+        "show {}: it belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with `isolation: none`",
+        volume.path.display()
+    ))
 }
 
 fn unwritable(volume: &Volume, why: &str) -> String {

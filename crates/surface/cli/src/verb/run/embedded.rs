@@ -19,6 +19,7 @@ use crate::settings::Target;
 pub struct Node {
     embedded: Embedded,
     data: PathBuf,
+    runs_plain: bool,
 }
 
 /// Starts it on a free loopback port, with its data in `data` and this much of the machine. Says what `job` will lack there.
@@ -46,7 +47,12 @@ pub async fn start(
         failure.next("prismctl doctor says what this machine lacks")
     })?;
     let Some(job) = job else {
-        return Ok(Node { embedded, data });
+        let runs_plain = embedded.plain == PlainInstead::All;
+        return Ok(Node {
+            embedded,
+            data,
+            runs_plain,
+        });
     };
     let without = match embedded.plain {
         PlainInstead::All => Some("no sandbox can be made here"),
@@ -63,7 +69,11 @@ pub async fn start(
     if !job.volumes.is_empty() && (without.is_some() || job.isolation == IsolationSpec::None) {
         out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, and `-h` for `tar`");
     }
-    Ok(Node { embedded, data })
+    Ok(Node {
+        embedded,
+        data,
+        runs_plain: without.is_some(),
+    })
 }
 
 /// An embedded node as a server to ask: our own, or that of another process.
@@ -112,7 +122,9 @@ impl Node {
     /// When its address is none.
     pub fn server(&self, out: &Out) -> Result<Server, Failure> {
         let Embedded { api_url, token, .. } = &self.embedded;
-        server(api_url.clone(), token.clone(), out)
+        let mut server = server(api_url.clone(), token.clone(), out)?;
+        server.runs_plain = self.runs_plain;
+        Ok(server)
     }
 
     /// Lets other processes of this account ask it too.

@@ -1,0 +1,56 @@
+//! The environment of a task that is a plain process of whoever started this node, because no sandbox can be made: programs and their
+//! libraries are found where they are for that person, unless the job says where.
+
+use std::path::Path;
+
+use prism_spec::TASK_PATH;
+
+/// Variables that say where programs and libraries are.
+const PLACES: &[&str] = &[
+    "CLASSPATH",
+    "CONDA_PREFIX",
+    "GEM_HOME",
+    "GEM_PATH",
+    "JAVA_HOME",
+    "JULIA_DEPOT_PATH",
+    "LD_LIBRARY_PATH",
+    "NODE_PATH",
+    "PERL5LIB",
+    "PYTHONPATH",
+    "R_LIBS",
+    "R_LIBS_USER",
+    "VIRTUAL_ENV",
+];
+
+/// The same for what is looked for beneath the home unless said: a task has a home of its own.
+const IN_HOME: &[(&str, &str)] = &[
+    ("PYENV_ROOT", ".pyenv"),
+    ("PYTHONUSERBASE", ".local"),
+    ("RUSTUP_HOME", ".rustup"),
+];
+
+/// A task's variables with those of this process.
+pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
+    let own = |name: &str| std::env::var(name).ok();
+    let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
+    let Some(path) = env.iter_mut().find(|pair| usual(pair)) else {
+        return env;
+    };
+    if let Some(own) = own("PATH") {
+        path.1 = own;
+    }
+    let in_home = |folder: &str| {
+        let path = Path::new(&own("HOME")?).join(folder);
+        path.is_dir().then(|| path.display().to_string())
+    };
+    let said = PLACES.iter().map(|name| (*name, own(name)));
+    let usual = IN_HOME
+        .iter()
+        .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
+    for (name, value) in said.chain(usual) {
+        if let Some(value) = value.filter(|_| env.iter().all(|(set, _)| set != name)) {
+            env.push((name.to_owned(), value));
+        }
+    }
+    env
+}

@@ -147,7 +147,7 @@ pub const GROUPS: &[Group] = &[
         name: "readme",
         about: "the commands that the README shows",
         needs_build: true,
-        beside: Beside::Waiting,
+        beside: Beside::Working,
         run: readme::run,
     },
     Group {

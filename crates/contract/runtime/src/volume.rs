@@ -20,6 +20,10 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// The directory in a plain run's scratch directory, beside `work`, that has a second link for each volume that may be written, at the
+    /// same place as the run's own.
+    pub const LINKS: &str = "volumes";
+
     /// It as one of a launch's layers.
     pub fn into_layer(self) -> PathBuf {
         let way = if self.read_only { "ro" } else { "rw" };

@@ -9,7 +9,7 @@ use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
 use prism_link::NodeService;
 use prism_state::{NodeRecord, Subject};
-use prism_types::Reason;
+use prism_types::{Outcome, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -66,19 +66,48 @@ pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .detail("field", "path"));
     }
     let mut image: Option<String> = body.name.clone();
-    let mut done = Vec::new();
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
     for node in nodes(app, body.node.as_deref()).await? {
         let work = node
             .service
             .image_load(body.path.clone(), body.name.clone());
-        let loaded = app.on_node(ask, Subject::Cluster, work).await?;
-        image = Some(loaded);
-        done.push(node.name);
+        match app.on_node(ask, Subject::Cluster, work).await {
+            Ok(loaded) => {
+                image = Some(loaded);
+                done.push(node.name);
+            }
+            Err(refusal) => failed.push((node.name, refusal)),
+        }
+    }
+    if let Some(refusal) = not_everywhere(&done, failed) {
+        return Err(refusal);
     }
     answer::json(&ImageView {
         name: image.unwrap_or_default(),
         nodes: done,
     })
+}
+
+/// The refusal of the first node that did not load it, with those that did and those that did not.
+fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Refusal> {
+    let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
+    let (first, mut refusal) = failed.into_iter().next()?;
+    if done.is_empty() {
+        return Some(refusal);
+    }
+    let some = |all: &[String]| match all.split_at_checked(5) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => all.join(", "),
+    };
+    let said = &refusal.rejection.message;
+    refusal.rejection.message = format!(
+        "it is loaded on {}, and not on {}, for each node reads its own file: copy it there, or name a node with --node; {first} says: {}",
+        some(done),
+        some(&names),
+        said.trim_end_matches("; nothing was loaded")
+    );
+    refusal.rejection.outcome = Outcome::Applied;
+    Some(refusal.detail("nodes", done.to_vec()))
 }
 
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -101,4 +130,18 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .map(|(name, nodes)| ImageView { name, nodes })
         .collect();
     answer::json(&list::slice(ask, views, "i", |i| i.name.clone())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_that_some_nodes_refuse_names_both_kinds() {
+        let missing = Refusal::not_found("/x.tar: cannot open it; nothing was loaded");
+        let told = not_everywhere(&["s1".into()], vec![("w1".into(), missing)]).unwrap();
+        let said = told.rejection.message;
+        assert!(said.contains("loaded on s1, and not on w1"), "{said}");
+        assert!(said.ends_with("w1 says: /x.tar: cannot open it"), "{said}");
+    }
 }

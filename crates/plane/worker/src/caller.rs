@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prism_spec::TASK_PATH;
 
-/// Variables that say where programs and libraries are.
+/// Variables that say who this is, and where programs and libraries are.
 const PLACES: &[&str] = &[
     "CLASSPATH",
     "CONDA_PREFIX",
@@ -14,11 +14,13 @@ const PLACES: &[&str] = &[
     "JAVA_HOME",
     "JULIA_DEPOT_PATH",
     "LD_LIBRARY_PATH",
+    "LOGNAME",
     "NODE_PATH",
     "PERL5LIB",
     "PYTHONPATH",
     "R_LIBS",
     "R_LIBS_USER",
+    "USER",
     "VIRTUAL_ENV",
 ];
 

@@ -18,6 +18,7 @@ mod logs;
 mod metrics;
 mod outcome;
 mod queue;
+mod replaced;
 mod retention;
 mod sandboxes;
 mod scratch;

@@ -188,7 +188,7 @@ fn in_ends<T>(
     })
 }
 
-fn add(detail: &mut String, why: &str) {
+pub(crate) fn add(detail: &mut String, why: &str) {
     if !detail.is_empty() {
         detail.push_str("; ");
     }

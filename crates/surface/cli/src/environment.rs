@@ -58,6 +58,14 @@ const NO_OWNERS: &[&str] = &[
     "lchown",
 ];
 
+/// What programs say of a variable that is not there.
+const NO_VARIABLE: &[&str] = &[
+    "KeyError",
+    "unbound variable",
+    "not set",
+    "nvironment variable",
+];
+
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
     let failed = Ask::new(Op::JobTasks)
@@ -94,6 +102,11 @@ fn note_missing_of(
             human::size(spec.resources.memory.0)
         ));
     }
+    if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
+        out.note(&format!(
+            "a task has no variables of your shell: pass it on with --env {name}"
+        ));
+    }
     if let Some(hint) = message.and_then(|message| origin.hint(spec, message)) {
         out.note(&hint);
         return;
@@ -124,6 +137,19 @@ fn note_missing_of(
     if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
         out.note(&hint);
     }
+}
+
+/// A variable that a task missed, and that this shell has.
+fn own_variable<'m>(spec: &JobSpec, message: &'m str) -> Option<&'m str> {
+    let is_lacking = |name: &&str| {
+        name.len() > 1
+            && !["HOME", "PATH"].contains(name)
+            && !spec.env.contains_key(*name)
+            && std::env::var_os(name).is_some()
+    };
+    let lines = message.lines().filter(|line| says(line, NO_VARIABLE));
+    let ends = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+    lines.flat_map(|line| line.split(ends)).find(is_lacking)
 }
 
 /// The flags that lead a plain process to this person's packages of Python, as far as the job does not have them.

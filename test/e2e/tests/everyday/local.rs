@@ -328,3 +328,40 @@ fn ctrl_c_leaves_a_task_time_to_save_and_it_goes_on_from_that() {
     run.wait(LIMIT).expect(130);
     assert_eq!(place.ctl(&line).expect(0).stdout, "saved\n");
 }
+
+#[test]
+fn what_a_plain_task_puts_in_the_place_of_a_volume_arrives_or_it_fails() {
+    let place = Place::new();
+    place.write("out/result", "old\n");
+    place.write("data/table.csv", "old\n");
+    let run = |command: &str| {
+        let volumes = "[out, {path: data/table.csv, at: deep/table.csv}]";
+        let job = format!("job: own\nisolation: none\nvolumes: {volumes}\ncommand: {command}\n");
+        place.ctl(&["run", &place.write("own.yaml", job)])
+    };
+    run("rm -rf out; mkdir out; echo new > out/result; sed -i s/old/new/ deep/table.csv").expect(0);
+    for name in ["out/result", "data/table.csv"] {
+        let text = std::fs::read_to_string(place.work().join(name));
+        assert_eq!(text.expect("a file"), "new\n", "{name}");
+    }
+    let failed = run("rm out; echo a file > out");
+    let said = format!("{}{}", failed.stdout, failed.stderr);
+    assert!(
+        said.contains("FAILED") && said.contains("replaced"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_variable_of_the_shell_is_named_when_it_is_missed_and_passed_on_by_its_name() {
+    let place = Place::new();
+    let run = |flags: &[&str]| {
+        let mut command = place.command("prismctl");
+        command.env("API_KEY", "secret").arg("run").args(flags);
+        command.args(["--", "bash", "-uc", "echo $API_KEY"]);
+        place.launch(command).wait(LIMIT)
+    };
+    let said = run(&[]).expect(1).stderr;
+    assert!(said.contains("--env API_KEY"), "{said}");
+    assert_eq!(run(&["--env", "API_KEY"]).expect(0).stdout, "secret\n");
+}

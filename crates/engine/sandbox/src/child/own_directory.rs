@@ -29,6 +29,9 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     }
     for volume in launch.volumes() {
         show(&volume, &work)?;
+        if !volume.read_only {
+            show(&volume, &scratch.join(Volume::LINKS))?;
+        }
     }
     // The link is to the folder above: `cp -r` and `tar` would take one at the end of a path for all that there is.
     let temporary = crate::short_path::make(scratch, &launch.logs).join("tmp");

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use crate::metrics::{Wanted, Watcher};
-use crate::{PlainInstead, inputs, launch, outcome, retention};
+use crate::{PlainInstead, inputs, launch, outcome, replaced, retention};
 
 /// Outcomes in one message.
 const FINISHED_BATCH: usize = 4096;
@@ -209,7 +209,7 @@ impl Reports {
     pub(super) fn task_over(
         &mut self,
         task: TaskRef,
-        report: RunReport,
+        mut report: RunReport,
         spec: Option<Arc<JobSpec>>,
     ) {
         self.started.remove(&task);
@@ -257,12 +257,15 @@ impl Reports {
             };
             let wanted = wanted.filter(|w| w.aggregate != Some(task.index));
             let logs = launch::task_logs(data_dir, task);
+            let scratch = has_disk.then(|| launch::scratch(data_dir, &RunId::task(task)));
+            if let Some(scratch) = &scratch {
+                replaced::keep(scratch, &mut report);
+            }
             let outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
-            if has_disk {
-                let scratch = launch::scratch(data_dir, &RunId::task(task));
-                if let Err(e) = shared.files.discard(&scratch) {
-                    not_removed(&scratch, &e);
-                }
+            if let Some(scratch) = scratch
+                && let Err(e) = shared.files.discard(&scratch)
+            {
+                not_removed(&scratch, &e);
             }
             let _gone_at_shutdown = finder.blocking_send(Collected::Outcomes(vec![outcome]));
         });

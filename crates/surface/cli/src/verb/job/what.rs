@@ -14,7 +14,7 @@ use crate::output::Out;
 use crate::script_file::{Script, beneath_here, note_unsent};
 use crate::spec_file;
 use crate::unsent::Origin;
-use crate::verb::sandbox::pair;
+use crate::verb::sandbox::variable;
 use crate::verb::token::duration_text;
 
 /// What is to run, and how.
@@ -47,8 +47,8 @@ pub struct WhatArgs {
     /// Give standard input to each task, also where it may be for somebody else, such as a loop around this
     #[arg(long)]
     stdin: bool,
-    /// Environment of each task, before all that the file says; may be repeated
-    #[arg(short, long = "env", value_name = "NAME=VALUE", value_parser = pair)]
+    /// Environment of each task, before all that the file says; NAME alone passes ours on; may be repeated
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
     /// Root file system of the command
     #[arg(long)]

@@ -34,7 +34,8 @@ impl EnvArgs {
     }
 }
 
-fn variable(text: &str) -> Result<(String, String), String> {
+/// `NAME=VALUE` in two, or a name with the value that it has here.
+pub fn variable(text: &str) -> Result<(String, String), String> {
     if text.contains('=') {
         return super::pair(text);
     }

@@ -12,6 +12,7 @@ mod snapshot;
 mod terminal;
 
 pub use create::pair;
+pub use env::variable;
 
 use clap::Subcommand;
 use prism_api::{Op, SandboxView, Stream, TimeoutBody};

@@ -202,8 +202,8 @@ for n in range(100):
 @check("a large file above the limit is disk_exceeded", on="trixie-anna")
 def disk():
     # Over before anybody has counted what it wrote.
-    command = "head -c 40000000 /dev/zero > big"
-    submit("disk", ["sh", "-c", command], resources={**SMALL, "disk": "10Mi"})
+    command = "head -c 4000000 /dev/zero > big"
+    submit("disk", ["sh", "-c", command], resources={**SMALL, "disk": "1Mi"})
     same(result("disk")["reason"], "disk_exceeded", "reason")
 
 

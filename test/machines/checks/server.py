@@ -242,6 +242,17 @@ def failing():
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
 
 
+@check("doctor tells that the service lacks the disk of its data", ROOT, on="bullseye-root")
+def no_disk():
+    mount = "/run/systemd/system/srv-data.mount"
+    needs = "/run/systemd/system/prismd.service.d"
+    run(f"""printf '[Mount]\\nWhat=none\\nWhere=/srv/data\\nType=nonesuch\\n' > {mount}; mkdir {needs}; systemctl stop prismd
+        printf '[Unit]\\nRequiresMountsFor=/srv/data\\n' > {needs}/disk.conf; systemctl daemon-reload; systemctl start prismd""", status=None)
+    said = " ".join(run("prismctl doctor", status=None).split())
+    run(f"rm -r {mount} {needs} && systemctl daemon-reload && systemctl start prismd")
+    assert "systemctl status srv-data.mount" in said, said
+
+
 @check("the server of an account ends, and its data can be removed", not ROOT)
 def stop():
     run("prismctl sandbox create --cpu 500m --name owned")

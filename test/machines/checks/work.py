@@ -51,6 +51,12 @@ def hello():
     same(len(told), 0 if SANDBOXES else 1, f"lines that say it, of {said!r}")
 
 
+@check("a task that is refused a process is told of the account's limit", not ROOT, on="bookworm-anna")
+def processes():
+    said = run("ulimit -u 400; prismctl run --local -- sh -c 'echo Cannot fork >&2; exit 2'", status=1)
+    assert "may have 400 processes" in " ".join(said.split()), said
+
+
 @check("a job runs here once `prismd dev` has ended, and says so", not ROOT, on="bullseye-anna")
 def alone():
     # What an ended one leaves: a current context at which nobody answers.

@@ -65,8 +65,11 @@ pub fn no_sandbox() -> String {
 
 /// What would bring control groups.
 pub fn no_groups() -> &'static str {
+    let of_kernel = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers");
     if in_container() {
         "the container's own limits still hold for all together; limits for each take a /sys/fs/cgroup that may be written"
+    } else if of_kernel.is_ok_and(|all| !all.split_whitespace().any(|c| c == "memory")) {
+        "this kernel runs without its memory controller: add cgroup_enable=memory to its command line (/boot/firmware/cmdline.txt on a Raspberry Pi), take cgroup_disable=memory out, and reboot"
     } else if Path::new("/run/systemd/system").exists()
         && Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
     {

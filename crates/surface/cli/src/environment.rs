@@ -41,6 +41,14 @@ const NO_THREAD: &[&str] = &[
     "Thread creation failed",
 ];
 
+/// What shells and Python say that were refused a process.
+const NO_PROCESS: &[&str] = &[
+    "Cannot fork",
+    "fork: retry",
+    "fork: Resource",
+    "BlockingIOError",
+];
+
 /// What programs say that found no network.
 const NO_NETWORK: &[&str] = &[
     "Failed to connect",
@@ -101,6 +109,13 @@ fn note_missing_of(
             spec.pids,
             human::size(spec.resources.memory.0)
         ));
+    }
+    let most = rustix::process::getrlimit(rustix::process::Resource::Nproc).current;
+    if let Some(most) = most.filter(|most| *most < 2 * u64::from(spec.pids))
+        && (said(NO_THREAD) || said(NO_PROCESS))
+        && !rustix::process::geteuid().is_root()
+    {
+        out.note(&format!("on this machine your account may have {most} processes and threads in all (ulimit -u, /etc/security/limits.conf)"));
     }
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(

@@ -56,11 +56,14 @@ impl V2 {
             births: process::can_be_born_in_groups(),
             _claim: None,
         };
-        if driver.has("memory") && driver.has("pids") {
-            Ok(driver)
-        } else {
-            driver.remove_parent();
-            Err("the cgroup tree hands down no memory and pids controllers".into())
+        match ["memory", "pids"].iter().find(|c| !driver.has(c)) {
+            None => Ok(driver),
+            Some(missing) => {
+                driver.remove_parent();
+                Err(format!(
+                    "the cgroup tree hands down no {missing} controller"
+                ))
+            }
         }
     }
 

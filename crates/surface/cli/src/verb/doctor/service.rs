@@ -17,13 +17,14 @@ pub fn troubles() -> Vec<Capability> {
 
 fn trouble(name: &str, scope: &str) -> Option<Capability> {
     let shown = output(&format!(
-        "systemctl{scope} show prismd.service --property=ActiveState,NRestarts"
+        "systemctl{scope} show prismd.service --property=ActiveState,NRestarts,Requires"
     ));
     let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
     let found = match (value("ActiveState=")?, value("NRestarts=")) {
         ("failed", _) => "has failed",
         ("activating", Some("0")) => "is not ready",
         ("activating", _) => "fails and is started again",
+        ("inactive", _) if scope.is_empty() => return without_disk(name, value("Requires=")?),
         _ => return None,
     };
     let journal = output(&format!(
@@ -37,6 +38,25 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
         works: false,
         found: format!("prismd.service {found}"),
         lost: format!("prismd.service {found}{said}; see: journalctl{scope} -u prismd"),
+        required: false,
+    })
+}
+
+/// A service that was not started because a disk of its data is missing looks like one that somebody stopped.
+fn without_disk(name: &str, requires: &str) -> Option<Capability> {
+    let mut mounts = requires.split(' ').filter(|unit| unit.ends_with(".mount"));
+    let is_missing = |unit: &&str| {
+        let state = output(&format!("systemctl is-active -- {unit}"));
+        matches!(state.trim(), "inactive" | "failed")
+    };
+    let missing = mounts.find(is_missing)?;
+    Some(Capability {
+        name: name.to_owned(),
+        works: false,
+        found: format!("prismd.service needs {missing}"),
+        lost: format!(
+            "prismd.service does not run while the disk of its data is not mounted; see: systemctl status {missing}"
+        ),
         required: false,
     })
 }

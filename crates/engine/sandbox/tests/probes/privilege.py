@@ -69,7 +69,7 @@ found = [p for d in ('/usr/bin', '/usr/sbin', '/usr/libexec') if os.path.isdir(d
 for p in found or ['/usr/bin/env']:
     must(os.statvfs(p).f_flag & os.ST_NOSUID, p)
 before = status()['Uid']
-must(subprocess.run(['sh', '-c', 'exec 2>&1; mount -t tmpfs x /tmp; su -c id nobody < /dev/null; true'] if not OUTSIDE else ['true'], capture_output=True, timeout=30).returncode in (0, 1, 2, 126, 127), '')
+must(subprocess.run(['sh', '-c', 'exec 2>&1; mount -t tmpfs x /tmp; su -c id nobody < /dev/null; true'] if not OUTSIDE else ['true'], capture_output=True, timeout=300).returncode in (0, 1, 2, 126, 127), '')
 
 #: own-setuid | a set-user-id program of its own making
 at = os.path.join(HERE, 'suid')

@@ -1,8 +1,9 @@
 //! What a plain task has put in the place of a volume. That is a link in its working directory, so `sed -i`, `mv` or `rm -r` and `mkdir`
-//! replace the link and not what it leads to; what is there at the task's end is copied to the volume. Nothing of a volume is removed.
+//! replace the link and not what it leads to; what is there at the task's end is copied to the volume. Files of other names stay.
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use prism_runtime::Volume;
@@ -42,7 +43,6 @@ fn beneath(links: &Path, work: &Path) -> io::Result<()> {
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    use std::os::unix::fs::MetadataExt;
     let found = from.symlink_metadata()?;
     let is_same = |there: fs::Metadata| (there.dev(), there.ino()) == (found.dev(), found.ino());
     if to.metadata().is_ok_and(is_same) {
@@ -53,12 +53,14 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir_all(to)?;
         for entry in fs::read_dir(from)? {
             let name = entry?.file_name();
-            copy(&from.join(&name), &to.join(&name))?;
+            let (from, to) = (from.join(&name), to.join(&name));
+            // The task saw no link there: what that leads to, which may be outside the volume, is not what it wrote to.
+            if to.is_symlink() || (from.is_symlink() && to.is_file()) {
+                fs::remove_file(&to)?;
+            }
+            copy(&from, &to)?;
         }
     } else if found.is_symlink() {
-        if to.is_symlink() {
-            fs::remove_file(to)?;
-        }
         std::os::unix::fs::symlink(fs::read_link(from)?, to)?;
     } else if found.is_file() {
         // Not `fs::copy`, which fails on a file that this account may write and does not own.

@@ -365,3 +365,17 @@ fn a_variable_of_the_shell_is_named_when_it_is_missed_and_passed_on_by_its_name(
     assert!(said.contains("--env API_KEY"), "{said}");
     assert_eq!(run(&["--env", "API_KEY"]).expect(0).stdout, "secret\n");
 }
+
+#[test]
+fn a_replaced_volume_is_not_written_through_the_links_that_it_had() {
+    let place = Place::new();
+    place.write("out/result", "old\n");
+    place.write("elsewhere", "precious\n");
+    std::os::unix::fs::symlink("../elsewhere", place.work().join("out/latest")).expect("a link");
+    let command = "rm -rf out; mkdir out; echo new > out/latest; ln -s latest out/result";
+    let job = format!("job: own\nisolation: none\nvolumes: [out]\ncommand: {command}\n");
+    place.ctl(&["run", &place.write("own.yaml", job)]).expect(0);
+    let read = |name| std::fs::read_to_string(place.work().join(name)).expect("a file");
+    assert_eq!(read("elsewhere"), "precious\n");
+    assert_eq!(read("out/result"), "new\n");
+}

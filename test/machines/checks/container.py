@@ -40,7 +40,7 @@ def packages():
     with open("none.yaml", "w", encoding="utf-8") as file:
         json.dump({"job": "none", "isolation": "none", "command": command}, file)
     said = " ".join(run(f"{own} prismctl run --local none.yaml", status=1).split())
-    run(f"{own} prismctl run --local none.yaml {' '.join(re.findall('--env [^ ]+', said))}")
+    run(f"export {own}; prismctl run --local none.yaml {' '.join(re.findall('--env [^ ]+', said))}")
 
 
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)

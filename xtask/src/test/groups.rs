@@ -147,7 +147,7 @@ pub const GROUPS: &[Group] = &[
         name: "readme",
         about: "the commands that the README shows",
         needs_build: true,
-        beside: Beside::Working,
+        beside: Beside::Waiting,
         run: readme::run,
     },
     Group {

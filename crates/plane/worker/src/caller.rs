@@ -6,7 +6,7 @@ use std::path::Path;
 use prism_spec::TASK_PATH;
 
 /// Variables that say who this is, and where programs and libraries are.
-const PLACES: &[&str] = &[
+const PASSED_ON: &[&str] = &[
     "CLASSPATH",
     "CONDA_PREFIX",
     "GEM_HOME",
@@ -45,11 +45,11 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
         let path = Path::new(&own("HOME")?).join(folder);
         path.is_dir().then(|| path.display().to_string())
     };
-    let said = PLACES.iter().map(|name| (*name, own(name)));
-    let usual = IN_HOME
+    let said = PASSED_ON.iter().map(|name| (*name, own(name)));
+    let defaults = IN_HOME
         .iter()
         .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
-    for (name, value) in said.chain(usual) {
+    for (name, value) in said.chain(defaults) {
         if let Some(value) = value.filter(|_| env.iter().all(|(set, _)| set != name)) {
             env.push((name.to_owned(), value));
         }

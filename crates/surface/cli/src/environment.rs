@@ -13,9 +13,12 @@ use crate::output::{Out, human};
 use crate::server::{Server, typed};
 use crate::unsent::{NO_FILE, Origin};
 
+/// What Python says of a package that is not there.
+const NO_MODULE: &str = "No module named";
+
 /// What Python, R and Julia say of a package that is not there.
 const MISSING: &[&str] = &[
-    "No module named",
+    NO_MODULE,
     "there is no package called",
     "not found in current path",
 ];
@@ -126,8 +129,7 @@ fn note_missing_of(
         out.note(&hint);
         return;
     }
-    let is_python = spec.image == ImageRef::Host && said(&MISSING[..1]);
-    if is_python
+    if said(&[NO_MODULE])
         && spec.isolation == IsolationSpec::None
         && let Some(flags) = own_packages(spec)
     {
@@ -169,20 +171,18 @@ fn own_variable<'m>(spec: &JobSpec, message: &'m str) -> Option<&'m str> {
 
 /// The flags that lead a plain process to this person's packages of Python, as far as the job does not have them.
 fn own_packages(spec: &JobSpec) -> Option<String> {
-    let own = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    let base = own("PYTHONUSERBASE").map(PathBuf::from);
-    let base = base.or_else(|| Some(std::env::home_dir()?.join(".local")));
-    let flags = [
-        ("PYTHONPATH", own("PYTHONPATH").map(PathBuf::from)),
-        (
-            "PYTHONUSERBASE",
-            base.filter(|base| base.join("lib").is_dir()),
-        ),
-    ];
-    let flags: Vec<String> = flags
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let in_home = std::env::home_dir().is_some_and(|home| home.join(".local/lib").is_dir());
+    // No value is shown: a path may need quotes.
+    let flag = |name| match name {
+        _ if spec.env.contains_key(name) => None,
+        _ if is_set(name) => Some(format!("--env {name}")),
+        "PYTHONUSERBASE" if in_home => Some(format!("--env {name}=\"$HOME/.local\"")),
+        _ => None,
+    };
+    let flags: Vec<String> = ["PYTHONPATH", "PYTHONUSERBASE"]
         .into_iter()
-        .filter(|(name, _)| !spec.env.contains_key(*name))
-        .filter_map(|(name, value)| Some(format!("--env {name}={}", value?.display())))
+        .filter_map(flag)
         .collect();
     (!flags.is_empty()).then(|| flags.join(" "))
 }
@@ -226,7 +226,7 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     if !says(message, MISSING) {
         return None;
     }
-    Some(match activated.filter(|_| message.contains(MISSING[0])) {
+    Some(match activated.filter(|_| message.contains(NO_MODULE)) {
 Some(path) => format!("a task sees no activated environment; {}", shown_to_tasks(&Path::new(path).join("bin/python"))),
 None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
          `isolation: none` and a command with the full path of the program run it with what is installed here".to_owned(),

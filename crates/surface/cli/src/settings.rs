@@ -212,7 +212,7 @@ pub fn no_server(job: Option<&str>) -> Failure {
         ))
         .next("prismctl job ls shows what ran here; name a server with --api");
     }
-    let start = how_to_start("prismd dev");
+    let start = how_to_start("prismd dev", true);
     let first = node_of_machine().unwrap_or_else(|| format!("start one here with `{start}`"));
     failure("no server is known to this command line".to_owned()).next(format!(
         "{first}, or name one with --api or `prismctl context add`"
@@ -239,27 +239,24 @@ fn node_of_machine() -> Option<String> {
         .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
 }
 
-/// The command that starts a server here: that of the service, where Prism was installed with one, or another.
-fn how_to_start(otherwise: &'static str) -> &'static str {
+/// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,
+/// or the machine's.
+fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     let there = |path: &str| std::path::Path::new(path).exists();
     let service = there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system");
-    match (service, rustix::process::geteuid().is_root()) {
-        (false, _) => otherwise,
-        (true, true) => "systemctl start prismd",
-        (true, false) => "systemctl --user start prismd",
+    match (service, rustix::process::geteuid().is_root(), is_own) {
+        (false, ..) => otherwise,
+        (true, true, _) => "systemctl start prismd",
+        (true, false, true) => "systemctl --user start prismd",
+        (true, false, false) => "sudo systemctl start prismd",
     }
 }
 
 /// The command that starts again the server that was at an address. To an account that is the machine's, unless it has one of its own,
 /// whose service takes any port.
 pub fn how_to_start_again(address: &str) -> &'static str {
-    let usual = how_to_start("prismd --bootstrap");
     let has_own = crate::dirs::of_servers(false).is_ok_and(|data| data.join("server").exists());
-    let is_own = has_own && !address.ends_with(":8008");
-    match usual.contains("--user") && !is_own {
-        true => "sudo systemctl start prismd",
-        false => usual,
-    }
+    how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"))
 }
 
 #[cfg(test)]

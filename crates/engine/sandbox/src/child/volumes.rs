@@ -31,7 +31,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
         }
         let found = fs::metadata(&volume.path).step(named)?;
         if ctx.template.owners != Owners::Same {
-            has_known_owner(&volume, &found)?;
+            check_owner(&volume, &found)?;
         }
         let is_folder = found.is_dir();
         let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
@@ -57,7 +57,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
 }
 
 /// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.
-fn has_known_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
+fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
     let id = found.uid().max(found.gid());
     if id < IDS || (volume.read_only && found.mode() & 0o004 != 0) {
         return Ok(());

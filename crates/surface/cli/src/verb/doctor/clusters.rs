@@ -83,8 +83,8 @@ async fn reach(name: String, context: Context) -> Reach {
     let found = match client {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
-            Err(_) if was_this_workers(&name, &context) => Err(format!(
-                "this machine is a worker now, and this was its own server: prismctl context rm {name}; whether the worker reaches its server is in its log (journalctl -u prismd)"
+            Err(_) if is_former_server(&context) => Err(format!(
+                "this machine is a worker now, and this was its own server, which `prismctl context rm` forgets; whether the worker reaches its server is in its log (journalctl -u prismd)"
             )),
             Err(e) => Err(e.to_string()),
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
@@ -104,12 +104,12 @@ async fn reach(name: String, context: Context) -> Reach {
 }
 
 /// Whether a context that does not answer is that of the server which this machine was before it became a worker.
-fn was_this_workers(name: &str, context: &Context) -> bool {
+fn is_former_server(context: &Context) -> bool {
     let is_so = |data: std::path::PathBuf| {
         let token = std::fs::read_to_string(data.join("server/token")).ok();
         data.join("worker/node.json").exists() && token.is_some() && token == context.token
     };
-    name != "--api" && crate::dirs::of_servers(false).is_ok_and(is_so)
+    crate::dirs::of_servers(false).is_ok_and(is_so)
 }
 
 /// What the nodes of a cluster that are on this machine lack, each beginning with the name of its check.

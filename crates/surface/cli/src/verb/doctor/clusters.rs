@@ -84,7 +84,7 @@ async fn reach(name: String, context: Context) -> Reach {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
             Err(_) if is_former_server(&context) => Err(format!(
-                "this machine is a worker now, and this was its own server, which `prismctl context rm` forgets; whether the worker reaches its server is in its log (journalctl -u prismd)"
+                "this machine is a worker now, and this was its own server: prismctl context rm {name}; whether the worker reaches its server is in its log (journalctl -u prismd)"
             )),
             Err(e) => Err(e.to_string()),
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),

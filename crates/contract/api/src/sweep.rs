@@ -129,6 +129,8 @@ wire! {
         pub paused: bool,
         /// Beams (and the aggregate) by state.
         pub counts: TaskCounts,
+        /// What is best.
+        pub objective: Option<ObjectiveView>,
         /// The best beam so far.
         pub best: Option<BestBeam>,
         /// Its labels.

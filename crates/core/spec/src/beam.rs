@@ -4,6 +4,7 @@ use prism_types::JobId;
 
 use crate::expand::{InlineFile, TaskCommand, filled, of_its_share, set};
 use crate::job::{FileSpec, JobSpec};
+use crate::placeholder::{fill, names};
 use crate::search::Chosen;
 use crate::shell_line;
 use crate::sweep::{Runner, SweepWork};
@@ -36,6 +37,7 @@ impl JobSpec {
                     set(&mut task.env, &name, value);
                 }
             }
+            self.fill_env(&mut task, sweep, |_| None);
             add_files(&mut task.files, &aggregate.files);
             return Some(task);
         }
@@ -45,6 +47,9 @@ impl JobSpec {
             .map(|c| values(&c.point))
             .or_else(|| sweep.values(number))?;
         let mut task = self.beam_task(runner, &point, index);
+        self.fill_env(&mut task, sweep, |name| {
+            value_of(name, runner, &point, index)
+        });
         let parent = chosen.and_then(|chosen| chosen.parent);
         for (name, beam) in [("PRISM_CHECKPOINT", Some(index)), ("PRISM_RESTORE", parent)] {
             if let Some(path) = beam.and_then(|beam| self.checkpoint(job, beam)) {
@@ -52,6 +57,23 @@ impl JobSpec {
             }
         }
         Some(task)
+    }
+
+    /// Puts values into the job's own variables. One that names a parameter which the task lacks is not set.
+    fn fill_env(
+        &self,
+        task: &mut TaskCommand<'_>,
+        sweep: &SweepWork,
+        value: impl Fn(&str) -> Option<String> + Copy,
+    ) {
+        for (name, text) in self.env.iter().filter(|(_, text)| text.contains('{')) {
+            let parameters = sweep.parameters();
+            let lacks = |used: &str| value(used).is_none() && parameters.iter().any(|p| p == used);
+            match names(text).any(lacks) {
+                true => task.env.retain(|(known, _)| known != name),
+                false => set(&mut task.env, name, fill(text, false, value)),
+            }
+        }
     }
 
     /// Where a beam keeps its checkpoint, as beams see it.
@@ -77,26 +99,32 @@ impl JobSpec {
     }
 }
 
-fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
-    let flags = || {
-        point
-            .iter()
-            .map(|(name, value)| format!("--{name}={}", plain(value)))
-    };
-    let value = |name: &str| match (get(point, name), name) {
+fn flags(point: &Values) -> impl Iterator<Item = String> {
+    point
+        .iter()
+        .map(|(name, value)| format!("--{name}={}", plain(value)))
+}
+
+/// What a name in braces stands for in a beam.
+fn value_of(name: &str, runner: &Runner, point: &Values, index: u32) -> Option<String> {
+    match (get(point, name), name) {
         (Some(value), _) => Some(plain(value)),
         (None, "index") => Some(index.to_string()),
         (None, "runner") => Some(runner.name.clone()),
-        (None, ARGS) => Some(shell_line::joined(flags())),
+        (None, ARGS) => Some(shell_line::joined(flags(point))),
         (None, _) => None,
-    };
+    }
+}
+
+fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
+    let value = |name: &str| value_of(name, runner, point, index);
     let each = runner
         .command
         .iter()
         .zip(filled(&runner.command, true, value));
     each.flat_map(
         |(written, filled)| match written == "{args}" && get(point, ARGS).is_none() {
-            true => flags().collect(),
+            true => flags(point).collect(),
             false => vec![filled],
         },
     )

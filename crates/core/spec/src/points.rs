@@ -156,6 +156,24 @@ impl Dimension {
         Some((x - low) / (high - low)).filter(|unit| unit.is_finite())
     }
 
+    /// Whether its values are those of a rule for any numbers. What `step` makes is kept as a list: evenly spaced, and each with a point.
+    pub(crate) fn is_of_reals(&self) -> bool {
+        let Self::Choice(values) = self else {
+            return matches!(self, Self::Uniform { .. } | Self::LogUniform { .. });
+        };
+        let real = |text: &String| {
+            let number: f64 = text.parse().ok()?;
+            (serde_json::Number::from_f64(number)?.to_string() == *text).then_some(number)
+        };
+        let all: Option<Vec<f64>> = values.iter().map(real).collect();
+        let Some(all @ [first, second, _, ..]) = all.as_deref() else {
+            return false;
+        };
+        let step = second - first;
+        all.windows(2)
+            .all(|two| (two[1] - two[0] - step).abs() < step * 1e-6)
+    }
+
     /// Whether neighbours are alike: numbers in their order are, names are not.
     pub(crate) fn is_ordered(&self) -> bool {
         let Self::Choice(values) = self else {

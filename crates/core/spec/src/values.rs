@@ -28,11 +28,16 @@ pub(crate) fn get<'a>(values: &'a [(String, String)], name: &str) -> Option<&'a 
 
 /// What is the same for the same point, whatever the order of its parameters.
 pub(crate) fn identity(point: &str) -> String {
+    identity_with(point, &[])
+}
+
+/// The same, where the parameters `by_value` are numbers however they are spelt: `1` is the `1.0` of a rule.
+pub(crate) fn identity_with(point: &str, by_value: &[String]) -> String {
     let mut values = values(point);
     // `1e-5` is `0.00001`, as a rule writes it; `3.10` is not `3.1`.
     for (_, value) in values
         .iter_mut()
-        .filter(|(_, value)| value.contains(['e', 'E']))
+        .filter(|(name, value)| value.contains(['e', 'E']) || by_value.contains(name))
     {
         if let Ok(number) = value.parse::<f64>() {
             *value = Value::from(number).to_string();

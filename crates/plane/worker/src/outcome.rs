@@ -37,14 +37,14 @@ pub(crate) fn collect(
             Vec::new()
         })
     };
-    let mut last = last(report.stdout_bytes, |max| read(Stream::Stdout, max));
+    let metric = wanted.objective.as_deref();
+    let mut last = last(report.stdout_bytes, metric, |max| read(Stream::Stdout, max));
     if let (Some(rule), None) = (&wanted.rule, report.failure()) {
         let has = |output: &[u8]| prism_spec::last_with(output, rule);
         if in_ends(report.stdout_bytes, |max| read(Stream::Stdout, max), has).is_none() {
             add(&mut report.detail, &lacks(rule, &last));
         }
     }
-    let metric = wanted.objective.as_deref();
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         add_metric(&mut found.text, metric, report.stdout_bytes, output);
@@ -128,7 +128,7 @@ fn small_fields(result: &str) -> Option<String> {
 }
 
 /// The last object of an output of so many bytes. Of most the end does, and a long log may come after it.
-fn last(bytes: u64, read: impl Fn(usize) -> Vec<u8>) -> Last {
+fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> Last {
     let mut found = Last::None;
     let mut before = 0;
     for max in LOOKS {
@@ -138,7 +138,7 @@ fn last(bytes: u64, read: impl Fn(usize) -> Vec<u8>) -> Last {
         let _one_at_a_time =
             (max > LOOKS[0]).then(|| MUCH.lock().unwrap_or_else(PoisonError::into_inner));
         let output = read(max);
-        found = prism_spec::last_object(&output);
+        found = prism_spec::last_object_for(&output, metric);
         let is_sure = matches!(&found, Last::Object(found) if found.is_json && found.is_whole);
         if is_sure || output.len() < max {
             break;

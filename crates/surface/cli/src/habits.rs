@@ -45,10 +45,15 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     {
         doubts.push("the command does not use the lines of the list, and they are not added to it: write {item} where one belongs".to_owned());
     }
+    for word in ["{item}", "{index}"] {
+        if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word)) {
+            doubts.push(format!("{word} in the variable {name} stays as it is; tasks have PRISM_TASK_INDEX, and of a list PRISM_MAP_ITEM"));
+        }
+    }
     doubts
 }
 
-/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults.
+/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults. And a pipe that hides a crash.
 fn of_sweep(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
     let words = sweep.runners.iter().flat_map(|runner| &runner.command);
     let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
@@ -67,5 +72,8 @@ fn of_sweep(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
     };
     let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
     let unset = names.filter(|name| is_used(name) && !is_set(name));
-    unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
+    let unset = unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $"));
+    let hides_failure = line.contains(" | ") && !line.contains("pipefail");
+    let pipe = hides_failure.then(|| "a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
+    unset.chain(pipe).collect()
 }

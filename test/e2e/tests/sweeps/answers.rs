@@ -30,6 +30,8 @@ fn beams_are_ranked_however_they_print_and_what_failed_or_diverged_comes_last() 
         .expect(0)
         .stdout;
     assert!(rows.starts_with("index,acc,status\n0,9,failed"), "{rows}");
+    let list = place.ctl(&["sweep", "ls"]).expect(0).stdout;
+    assert!(list.contains("  acc=6 at x=6  "), "{list}");
 }
 
 #[test]
@@ -158,4 +160,30 @@ fn null_between_measurements_is_a_gap_and_otherwise_no_value() {
     let said = said.stdout + &said.stderr;
     assert!(said.contains("best acc=2"), "{said}");
     assert!(said.contains("2 diverged or without a value"), "{said}");
+}
+
+#[test]
+fn variables_have_the_values_of_the_point_and_none_of_what_it_lacks() {
+    let place = Place::new();
+    let more = "env: {A: '{x}0', B: '{y}'}\nspace: {x: [1, 2], y: {choice: [5], when: {x: 2}}}";
+    let file = written(&place, "say acc $((A + ${B-0}))", more);
+    assert_eq!(each(&run(&place, &file, 0), "/result/acc"), json!([10, 25]));
+}
+
+#[test]
+fn a_list_that_is_refined_into_steps_runs_only_the_points_between() {
+    let place = Place::new();
+    let first = run(
+        &place,
+        &written(&place, "say acc $X", "space: {x: [0, 0.5, 1]}"),
+        0,
+    );
+    for rule in ["step: 0.25", "steps: 9"] {
+        let space = format!("space: {{x: {{uniform: [0, 1], {rule}}}}}");
+        let finer = run(&place, &written(&place, "say acc $X", &space), 0);
+        assert_eq!(finer["id"], first["id"]);
+    }
+    let all = place.ctl(&["sweep", "get", "s", "-o", "json"]).expect(0);
+    let wanted = json!([0, 0.5, 1, 0.25, 0.75, 0.125, 0.375, 0.625, 0.875]);
+    assert_eq!(each(&all.json(), "/point/x"), wanted);
 }

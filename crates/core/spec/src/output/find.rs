@@ -25,6 +25,14 @@ pub enum Last {
 /// The last object; one that is written as JSON comes before those that only Python reads, unless the last of those has all its fields:
 /// that is the same line, printed again with `None` or `True` in it.
 pub fn last_object(output: &[u8]) -> Last {
+    last_object_for(output, None)
+}
+
+/// The same for a beam: no JSON comes before a later object of Python's that has the metric.
+pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
+    let has_metric = |found: &Object| {
+        metric.is_some_and(|name| get(&values(&lifted(found.text.clone(), name)), name).is_some())
+    };
     let mut python: Option<Object> = None;
     let mut broken = None;
     for found in Objects::of(output) {
@@ -41,6 +49,7 @@ pub fn last_object(output: &[u8]) -> Last {
                 };
                 return Last::Object(python.filter(is_again).unwrap_or(found));
             }
+            Ok(found) if has_metric(&found) => return Last::Object(python.unwrap_or(found)),
             Ok(found) => drop(python.get_or_insert(found)),
             Err(line) => drop(broken.get_or_insert(line)),
         }
@@ -290,6 +299,17 @@ mod tests {
     fn json_comes_before_what_only_python_reads() {
         is("{\"acc\": 0.9}\n{'lr': 0.1}\n", "{\"acc\":0.9}");
         is("{'acc': 0.9}\n", "{\"acc\":0.9}");
+    }
+
+    #[test]
+    fn a_later_dict_with_the_metric_comes_before_json() {
+        let output = b"{\"acc\": 0.7, \"epoch\": 3}\n{'acc': 0.9, 'best': 2}\n";
+        let text = |metric| match last_object_for(output, Some(metric)) {
+            Last::Object(found) => found.text,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(text("acc"), r#"{"acc":0.9,"best":2}"#);
+        assert_eq!(text("epoch"), r#"{"acc":0.7,"epoch":3}"#);
     }
 
     #[test]

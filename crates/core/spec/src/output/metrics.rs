@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{LINE_MAX, METRIC_LINE_MAX, number, object};
+use super::{LINE_MAX, METRIC_LINE_MAX, Object, number, object};
 
 /// One report of a metric.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,11 +15,13 @@ pub struct MetricPoint {
     pub line: String,
 }
 
-/// Finds a metric in standard output as it comes, in chunks of any size. Holds at most one line.
+/// Finds a metric in standard output as it comes, in chunks of any size. Holds at most one line, or one object on several.
 #[derive(Debug)]
 pub struct MetricScanner {
     metric: String,
     line: Vec<u8>,
+    /// The lines so far of an object that has several, and how many of its braces are open.
+    begun: Option<(String, isize)>,
     /// Inside of a line that is too long.
     skipping: bool,
     steps: u32,
@@ -35,6 +37,7 @@ impl MetricScanner {
         Self {
             metric: metric.into(),
             line: Vec::new(),
+            begun: None,
             skipping: false,
             steps: 0,
             is_in_gap: false,
@@ -75,13 +78,42 @@ impl MetricScanner {
     fn end_line(&mut self) -> Option<MetricPoint> {
         let line = std::mem::take(&mut self.line);
         if std::mem::take(&mut self.skipping) {
+            self.begun = None;
             return None;
         }
         let text = String::from_utf8_lossy(&line);
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
-        let text = text.trim();
-        let text = &text[super::find::begins_object(text.as_bytes())?..];
-        let mut read = object::read(text).ok()?;
+        let (text, read) = self.object_that_ends_with(text)?;
+        self.point_of(&text, read)
+    }
+
+    /// The further lines of an object are indented, but for one that closes it.
+    fn object_that_ends_with(&mut self, line: &str) -> Option<(String, Object)> {
+        let count = |brace| line.matches(brace).count().cast_signed();
+        let opens = count('{') - count('}');
+        let goes_on = |(text, _): &(String, isize)| {
+            line.starts_with([' ', '\t', '}', ']']) && text.len() + line.len() <= LINE_MAX
+        };
+        let (text, open) = match self.begun.take().filter(goes_on) {
+            Some((text, open)) => (text + "\n" + line.trim_end(), open + opens),
+            None => {
+                let line = line.trim();
+                let line = &line[super::find::begins_object(line.as_bytes())?..];
+                if let Ok(read) = object::read(line) {
+                    return Some((line.to_owned(), read));
+                }
+                (line.to_owned(), opens)
+            }
+        };
+        if open > 0 {
+            self.begun = Some((text, open));
+            return None;
+        }
+        let read = object::read(&text).ok()?;
+        Some((text, read))
+    }
+
+    fn point_of(&mut self, text: &str, mut read: Object) -> Option<MetricPoint> {
         read.text = crate::values::lifted(read.text, &self.metric);
         let object: Value = serde_json::from_str(&read.text).ok()?;
         let is_null = object.get(&self.metric)?.is_null();
@@ -128,4 +160,17 @@ fn has_diverged<'a>(line: &'a str, metric: &str) -> bool {
     let value = after.and_then(|rest| rest.split([',', '}']).next());
     let value = value.unwrap_or_default().to_ascii_lowercase();
     value.contains("nan") || value.contains("inf")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_on_several_lines_is_one_step() {
+        let output = "{\n  \"all\": [\n    {\"acc\": 7}\n  ],\n  \"acc\": 1\n}\nif (x) {\n{'acc': 2,\n 'b': {'c': 0}}\n{\n{\"acc\": 3, \"s\": \"{\"}\n";
+        let found = MetricScanner::new("acc").feed(output.as_bytes());
+        let steps: Vec<_> = found.iter().map(|p| (p.step, p.value)).collect();
+        assert_eq!(steps, [(1, 1.0), (2, 2.0), (3, 3.0)]);
+    }
 }

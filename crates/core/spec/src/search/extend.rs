@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::listing::Listing;
+use super::listing::{Listing, of_reals};
 use super::{Condition, Method, Plan};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
-use crate::values::{get, identity, values};
+use crate::values::{get, identity, identity_with, values};
 
 /// What becomes of points that a sweep has and the file that extends it has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl JobSpec {
             plan.list(&old.space)?;
             plan.added += plan.point_count() - old.point_count();
         } else {
-            let mut listing = listed(old)?;
+            let mut listing = listed(old, old)?;
             plan.draw(&old.space, all, &mut listing)?;
             plan.points = listing.points;
         }
@@ -101,7 +101,7 @@ impl JobSpec {
                 plan.method = plan_of(old).method;
             }
         } else {
-            let (mut listing, theirs) = (listed(old)?, listed(new)?);
+            let (mut listing, theirs) = (listed(old, new)?, listed(new, new)?);
             if keep == Keep::OnlyItsOwn
                 && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
@@ -142,6 +142,8 @@ impl JobSpec {
             return Vec::new();
         };
         let own = of_its_file(work).unwrap_or_default();
+        let reals = of_reals(&work.space);
+        let identity = |point: &str| identity_with(point, &reals);
         let own: BTreeSet<String> = own.iter().map(|point| identity(point)).collect();
         let has = |index: &u32| {
             work.row(*index, None)
@@ -212,8 +214,9 @@ fn plan_of(work: &SweepWork) -> Plan {
     }
 }
 
-fn listed(work: &SweepWork) -> Result<Listing, String> {
-    let mut listing = Listing::default();
+/// The points of a sweep, to be compared with those of `file`.
+fn listed(work: &SweepWork, file: &SweepWork) -> Result<Listing, String> {
+    let mut listing = Listing::beside(&file.space);
     for point in (0..work.point_count()).filter_map(|index| work.point_text(index)) {
         listing.push(point)?;
     }
@@ -226,7 +229,7 @@ fn of_its_file(work: &SweepWork) -> Result<Vec<String>, String> {
     match plan.list(&work.space) {
         Ok(()) => Ok(plan.points),
         // A random search that repeats points.
-        Err(_) => Ok(listed(work)?.points),
+        Err(_) => Ok(listed(work, work)?.points),
     }
 }
 

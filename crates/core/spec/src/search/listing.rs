@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Method, Plan};
 use crate::limits::{LEARNED_MAX, PLANNED_BYTES_MAX, PLANNED_MAX};
 use crate::points::{Space, random_point};
-use crate::values::{Values, identity, object, values};
+use crate::values::{Values, identity_with, object, values};
 
 /// Draws in a row without a new point, after which a space counts as used up.
 const PATIENCE: u32 = 20_000;
@@ -16,10 +16,26 @@ pub(super) struct Listing {
     pub points: Vec<String>,
     /// How often each is there.
     known: BTreeMap<String, u32>,
+    /// The parameters whose spelling makes no other point.
+    by_value: Vec<String>,
     bytes: usize,
 }
 
+/// The parameters whose numbers a rule writes, so that nobody chose their spelling.
+pub(super) fn of_reals(space: &Space) -> Vec<String> {
+    let reals = space.iter().filter(|(_, values)| values.is_of_reals());
+    reals.map(|(name, _)| name.clone()).collect()
+}
+
 impl Listing {
+    /// An empty one, for points that are compared with those of this space.
+    pub fn beside(space: &Space) -> Self {
+        Self {
+            by_value: of_reals(space),
+            ..Self::default()
+        }
+    }
+
     /// Adds a point, also one that is there.
     pub fn push(&mut self, point: String) -> Result<(), String> {
         self.bytes += point.len();
@@ -29,20 +45,24 @@ impl Listing {
                 PLANNED_BYTES_MAX >> 20
             ));
         }
-        *self.known.entry(identity(&point)).or_default() += 1;
+        *self
+            .known
+            .entry(identity_with(&point, &self.by_value))
+            .or_default() += 1;
         self.points.push(point);
         Ok(())
     }
 
     pub fn has(&self, point: &str) -> bool {
-        self.known.contains_key(&identity(point))
+        self.known
+            .contains_key(&identity_with(point, &self.by_value))
     }
 
     /// Adds what it lacks of these; one that they have twice is to be there twice.
     pub fn merge(&mut self, points: Vec<String>) -> Result<(), String> {
         let mut unmatched = self.known.clone();
         for point in points {
-            match unmatched.get_mut(&identity(&point)) {
+            match unmatched.get_mut(&identity_with(&point, &self.by_value)) {
                 Some(left @ 1..) => *left -= 1,
                 _ => self.push(point)?,
             }

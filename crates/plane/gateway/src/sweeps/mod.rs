@@ -42,11 +42,24 @@ fn summary(job: &Job) -> SweepSummary {
         status: record.state,
         paused: record.paused,
         counts: jobs::counts(job.counts()),
+        objective: objective(job),
         best: best(job),
         labels: spec.labels.clone(),
         created: record.created,
         finished: record.finished,
     }
+}
+
+fn objective(job: &Job) -> Option<ObjectiveView> {
+    let objective = job.spec().sweep()?.objective.as_ref();
+    objective.map(|o| ObjectiveView {
+        direction: match o.direction {
+            Direction::Maximize => "maximize",
+            Direction::Minimize => "minimize",
+        }
+        .to_owned(),
+        metric: o.metric.clone(),
+    })
 }
 
 /// The best beam as JSON that has lost nothing.
@@ -80,14 +93,7 @@ fn frame(job: &Job) -> Option<(SweepView, Option<String>)> {
         task: spec.task.clone(),
         status: record.state,
         paused: record.paused,
-        objective: work.objective.as_ref().map(|o| ObjectiveView {
-            direction: match o.direction {
-                Direction::Maximize => "maximize",
-                Direction::Minimize => "minimize",
-            }
-            .to_owned(),
-            metric: o.metric.clone(),
-        }),
+        objective: objective(job),
         parameters: work.parameters(),
         runners: work.runners.iter().map(|r| r.name.clone()).collect(),
         completed: Vec::new(),

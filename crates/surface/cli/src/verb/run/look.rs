@@ -237,7 +237,9 @@ async fn view(server: &Server, id: &str) -> Option<Value> {
     if view["kind"] == "sweep" {
         let ask = Ask::new(Op::SweepGet).at(id).query("summary", true);
         let sweep = server.ask(ask).await.ok()?;
-        view["best"] = sweep["best"].clone();
+        for field in ["best", "objective"] {
+            view[field] = sweep[field].clone();
+        }
     }
     view.as_object_mut()?.remove("spec");
     Some(view)

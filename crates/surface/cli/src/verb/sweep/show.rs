@@ -218,7 +218,10 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
                 s.counts.total
             ),
             s.counts.failed.to_string(),
-            s.best.map_or(String::new(), |b| compact(&b.result)),
+            s.best.map_or(String::new(), |best| {
+                let told = job::best(&best, s.objective.as_ref());
+                told.trim_start_matches("best ").to_owned()
+            }),
             human::age(s.created, now),
         ]);
     }

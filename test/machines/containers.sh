@@ -85,9 +85,17 @@ verdict "accounts of the image each have their runs" docker run --rm --network n
     prismctl run -- true; setpriv --reuid 1000 --regid 1000 --clear-groups env HOME=/ prismctl run -- true'
 verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME= \
     prism-checks:image sh -c 'echo true > s.sh; chmod +x s.sh; prismctl run --file s.sh -- sh -c "./s.sh; exit" 2>&1 | grep noexec'
+verdict "input that is piped into a container reaches the task" sh -c '
+    { sleep 1; echo late; } | docker run -i --rm --network none prism-checks:image run -- cat | grep -x late'
+verdict "a further capability leaves plain processes where the filter forbids sandboxes" \
+    docker run --rm --network none --cap-add SYS_ADMIN prism-checks:image run -- true
+verdict "a further capability takes no sandboxes away" \
+    docker run --rm --network none --cap-add SYS_ADMIN --security-opt seccomp=unconfined prism-checks:image doctor
 
 server=$(docker run -d --network none prism-checks:image)
 timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"
+verdict "a token may end with a line break" docker exec "$server" sh -c 'PRISM_TOKEN="$(cat /var/lib/prism/server/token)
+" prismctl info'
 verdict "a volume that another container uses is refused" says 'another container has it' --volumes-from "$server" prism-checks:image
 left=$(docker exec "$server" sh -c '(sleep 0.1 &); sleep 1; grep -l "^State:.Z" /proc/[0-9]*/status || true')
 docker stop --time 60 "$server" > /dev/null

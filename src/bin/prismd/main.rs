@@ -200,6 +200,9 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
     if notify::is_service() {
         places::note_service(&settings.data_dir);
     }
+    if settings.mode == Mode::Bootstrap {
+        places::note_worker_beside(&settings.data_dir);
+    }
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {
         signals::outlive_hangups();

@@ -90,6 +90,19 @@ fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
     }))
 }
 
+/// Warns where a cluster is about to be begun beside the data of a worker, as when a container has lost its variables.
+pub(crate) fn note_worker_beside(data: &Path) {
+    let worker = data.with_file_name("worker");
+    if prism_node::started_as(data).is_none()
+        && prism_node::started_as(&worker) == Some(prism_node::StartedAs::Worker)
+    {
+        tracing::warn!(
+            "this begins a new cluster, though {} is of a worker of another; that one goes on with --role=worker or PRISM_ROLE=worker",
+            worker.display()
+        );
+    }
+}
+
 /// A link beside the usual places to the data of this account's service, where that is elsewhere.
 const OF_SERVICE: &str = "service";
 

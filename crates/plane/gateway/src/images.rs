@@ -100,8 +100,12 @@ fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Ref
         _ => all.join(", "),
     };
     let said = &refusal.rejection.message;
+    let advice = match said.contains("cannot open it") {
+        true => ", for each node reads its own file: copy it there, or name a node with --node",
+        false => "",
+    };
     refusal.rejection.message = format!(
-        "it is loaded on {}, and not on {}, for each node reads its own file: copy it there, or name a node with --node; {first} says: {}",
+        "it is loaded on {}, and not on {}{advice}; {first} says: {}",
         some(done),
         some(&names),
         said.trim_end_matches("; nothing was loaded")

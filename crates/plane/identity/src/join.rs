@@ -136,7 +136,13 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, String> {
         const FORM: &str = "a join token is one string, pj1.ID.SECRET.PIN.CHECK, as `prismctl server join-token` prints it";
         let bad = |what: &str| format!("this is no join token: {what}; {FORM}");
-        let text = text.trim();
+        // Through a terminal, as with `docker exec -t`, the notes are saved with it.
+        let mut own = text.lines().filter(|line| line.starts_with(PREFIX));
+        let text = own
+            .next()
+            .filter(|_| own.next().is_none())
+            .unwrap_or(text)
+            .trim();
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, id, secret, pin, sum] = parts[..] else {
             return Err(bad(&format!("it has {} parts and not 5", parts.len())));

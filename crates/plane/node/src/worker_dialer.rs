@@ -29,7 +29,7 @@ pub(crate) struct Dialer {
     known: std::sync::Mutex<Vec<String>>,
     me: Mutex<Membership>,
     trust: Arc<Trust>,
-    data: PathBuf,
+    pub(crate) data: PathBuf,
 }
 
 /// Whether a server of the cluster says that this node is removed, denied or forgotten.

@@ -24,6 +24,7 @@ use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock};
 use crate::node::{STOP_WAIT, Vital, open_worker};
 use crate::worker_dialer::{Dialer, is_out};
+use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, started_as, strict};
 
 /// Between two attempts to reach a server: at first, and at most.
@@ -258,6 +259,7 @@ async fn keep_session(
             None => return,
             Some(Ok(dialled)) => {
                 told.clear();
+                note_session(&dialer.data, None);
                 let began = Instant::now();
                 tracing::info!(server = %dialled.peer.holder.id, "connected");
                 let over = serve(dialled, &mut worker, service.clone(), &stop).await;
@@ -277,12 +279,14 @@ async fn keep_session(
             // Once, not at every attempt.
             Some(Err(why)) if is_out(&why) => {
                 if std::mem::replace(&mut told, "out".to_owned()) != told {
+                    note_session(&dialer.data, Some(&why.to_string()));
                     stop.run_until_cancelled(left_out(&why, &dialer, runtime.clone()))
                         .await;
                 }
             }
             Some(Err(why)) => {
                 if std::mem::replace(&mut told, why.to_string()) != told {
+                    note_session(&dialer.data, Some(&told));
                     tracing::warn!(%why, "no session with a server; what runs goes on, and it is tried again");
                     if told.contains(&prism_identity::NotTrusted::Stranger.to_string()) {
                         tracing::warn!(

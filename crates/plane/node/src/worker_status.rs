@@ -1,4 +1,4 @@
-//! What a worker's host can do, for `prismctl doctor`: a service may be allowed less than a shell, and a worker has no API to ask.
+//! What a worker's host can do, and whether it reaches its server, for `prismctl doctor`: a service may be allowed less than a shell, and a worker has no API to ask.
 
 use std::fs::{self, File, TryLockError};
 use std::path::Path;
@@ -7,6 +7,9 @@ use prism_runtime::Capability;
 
 const FILE: &str = "capabilities.json";
 
+/// Is there while the worker has no session, and says why.
+const NO_SESSION: &str = "no-session";
+
 pub(crate) fn write(data: &Path, all: &[Capability]) {
     let written = serde_json::to_vec(all).map(|bytes| fs::write(data.join(FILE), bytes));
     if !matches!(written, Ok(Ok(()))) {
@@ -14,9 +17,28 @@ pub(crate) fn write(data: &Path, all: &[Capability]) {
     }
 }
 
+/// Notes why there is no session, or that there is one.
+pub(crate) fn note_session(data: &Path, lack: Option<&str>) {
+    let path = data.join(NO_SESSION);
+    let _the_log_has_it_too = match lack {
+        Some(why) => fs::write(path, why),
+        None => fs::remove_file(path),
+    };
+}
+
+/// Why the worker of this directory has no session with a server, if it is running and has none.
+pub fn worker_without_session(data: &Path) -> Option<String> {
+    let why = fs::read_to_string(data.join(NO_SESSION)).ok()?;
+    is_running(data).then_some(why)
+}
+
 /// What the worker of this directory found at its start, if it is running.
 pub fn worker_capabilities(data: &Path) -> Option<Vec<Capability>> {
     let all = serde_json::from_slice(&fs::read(data.join(FILE)).ok()?).ok()?;
-    let lock = File::open(data.join("node.lock")).ok()?;
-    matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)).then_some(all)
+    is_running(data).then_some(all)
+}
+
+fn is_running(data: &Path) -> bool {
+    File::open(data.join("node.lock"))
+        .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

@@ -5,23 +5,31 @@ use std::path::Path;
 
 use prism_spec::TASK_PATH;
 
-/// Variables that say who this is, and where programs and libraries are.
+/// Variables that say who this is, where programs and libraries are, and how the network is reached.
 const PASSED_ON: &[&str] = &[
     "CLASSPATH",
     "CONDA_PREFIX",
     "GEM_HOME",
     "GEM_PATH",
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
     "JAVA_HOME",
     "JULIA_DEPOT_PATH",
     "LD_LIBRARY_PATH",
     "LOGNAME",
     "NODE_PATH",
+    "NO_PROXY",
     "PERL5LIB",
     "PYTHONPATH",
+    "REQUESTS_CA_BUNDLE",
     "R_LIBS",
     "R_LIBS_USER",
+    "SSL_CERT_FILE",
     "USER",
     "VIRTUAL_ENV",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
 ];
 
 /// The same for what is looked for beneath the home unless said: a task has a home of its own.

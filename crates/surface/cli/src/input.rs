@@ -107,8 +107,9 @@ fn look() -> Input {
         }
         FileType::Fifo => match holder() {
             Held::No => Input::Pipe,
-            Held::AsInput => doubtful(is_ready(Duration::ZERO) && waiting() > 0),
-            Held::Elsewhere => Input::Doubtful,
+            Held::AsInput => doubtful(!is_at_end()),
+            Held::Outside if is_ready(QUIET) => Input::Pipe,
+            Held::Elsewhere | Held::Outside => Input::Doubtful,
         },
         FileType::Socket => doubtful(is_ready(GRACE) && waiting() > 0),
         _ => Input::Nothing,
@@ -134,18 +135,29 @@ enum Held {
     /// As its own standard input. Also where that cannot be known.
     AsInput,
     Elsewhere,
+    /// It comes from outside of this container. A terminal may be at its other end, and never close it.
+    Outside,
 }
 
 /// The process that began this one; of programs that only begin another and wait for it, who began those.
+/// It is 0 outside of this container, where an engine makes a pipe for each command.
 fn parent() -> Option<u32> {
     const WAIT: &[&str] = &[
-        "nice", "nohup", "setsid", "stdbuf", "sudo", "time", "timeout",
+        "catatonit",
+        "docker-init",
+        "dumb-init",
+        "nice",
+        "nohup",
+        "podman-init",
+        "setsid",
+        "stdbuf",
+        "sudo",
+        "time",
+        "timeout",
+        "tini",
     ];
-    let mut parent = rustix::process::getppid()?
-        .as_raw_nonzero()
-        .get()
-        .unsigned_abs();
-    loop {
+    let mut parent = std::os::unix::process::parent_id();
+    while parent != 0 {
         let name = std::fs::read_to_string(format!("/proc/{parent}/comm")).ok()?;
         if !WAIT.contains(&name.trim_end()) {
             return Some(parent);
@@ -154,12 +166,15 @@ fn parent() -> Option<u32> {
         let above = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
         parent = above.trim().parse().ok()?;
     }
+    Some(0)
 }
 
 /// How the process that began this one has its standard input.
 fn held_by_parent() -> Held {
-    let Some(parent) = parent() else {
-        return Held::AsInput;
+    let parent = match parent() {
+        None => return Held::AsInput,
+        Some(0) => return Held::Outside,
+        Some(parent) => parent,
     };
     let folder = format!("/proc/{parent}/fd");
     let (Ok(ours), Ok(entries)) = (
@@ -186,6 +201,11 @@ fn is_ready(limit: Duration) -> bool {
     let mut fds = [PollFd::new(&stdin, PollFlags::IN)];
     let limit = Timespec::try_from(limit).ok();
     poll(&mut fds, limit.as_ref()).is_ok_and(|ready| ready > 0)
+}
+
+/// Whether nothing is in a pipe, and nothing more can come.
+fn is_at_end() -> bool {
+    is_ready(Duration::ZERO) && waiting() == 0
 }
 
 /// How many bytes can be read at once.

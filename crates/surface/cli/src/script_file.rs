@@ -152,7 +152,9 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
         .iter()
         .flat_map(|word| word.split(|c: char| c.is_whitespace() || "='\";".contains(c)));
     // That every task sees.
-    let of_system = ["/usr/", "/bin/", "/sbin/", "/lib/", "/lib64/"];
+    let of_system = [
+        "/usr/", "/bin/", "/sbin/", "/lib/", "/lib64/", "/etc/", "/proc/", "/sys/",
+    ];
     let words = words.filter(|word| !of_system.iter().any(|dir| word.starts_with(dir)));
     let mut unsent: Vec<String> = Vec::new();
     for path in words.filter_map(|word| beneath_here(Path::new(word))) {

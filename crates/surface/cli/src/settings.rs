@@ -18,6 +18,7 @@ pub struct Globals {
         global = true,
         env = "PRISM_API",
         value_name = "URL",
+        value_parser = |text: &str| Ok::<_, std::convert::Infallible>(text.trim().to_owned()),
         help_heading = "Global options"
     )]
     pub api: Option<String>,
@@ -113,7 +114,17 @@ impl Globals {
     /// # Errors
     /// When the contexts file is unreadable or has no context of that name.
     pub fn target(&self) -> Result<Option<Target>, Failure> {
-        let token = std::env::var("PRISM_TOKEN").ok().filter(|t| !t.is_empty());
+        // A secret that was made from a file ends with a line break.
+        let token = std::env::var("PRISM_TOKEN").map(|t| t.trim().to_owned());
+        let token = token.ok().filter(|t| !t.is_empty());
+        if token
+            .as_ref()
+            .is_some_and(|t| t.contains(|c: char| !c.is_ascii_graphic()))
+        {
+            return Err(Failure::usage(
+                "PRISM_TOKEN has more than a token: blanks, several lines or other than ASCII",
+            ));
+        }
         let all = context::path().map_or_else(|_| Ok(Contexts::default()), |p| context::load(&p));
         let all = match (all, &self.api) {
             (Ok(all), _) => all,
@@ -127,7 +138,7 @@ impl Globals {
         if let Some(target) = &mut target {
             let said = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty());
             if let Some(pin) = said("PRISM_PIN") {
-                target.trusted.pin = Some(pin.to_string_lossy().into_owned());
+                target.trusted.pin = Some(pin.to_string_lossy().trim().to_owned());
             }
             if let Some(ca) = said("PRISM_CA") {
                 target.trusted.pin = None;

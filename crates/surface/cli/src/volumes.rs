@@ -23,7 +23,10 @@ fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
         _ => PathBuf::from(&volume.path),
     };
     let real = directory.join(path).canonicalize();
-    let real = real.map_err(|e| e.to_string())?;
+    let real = real.map_err(|e| match e.kind() {
+        std::io::ErrorKind::NotFound => format!("{e}; a folder for results has to be made first"),
+        _ => e.to_string(),
+    })?;
     let text = real.into_os_string().into_string();
     text.map_err(|name| format!("the name {} is not UTF-8", name.display()))
 }

@@ -56,3 +56,18 @@ soon grep one said; halt w1; start w1; servers s1 s2
 soon on s1 sandbox exec box -- touch go; ends 7 wait $waits; same "$(xargs < said)" 'one two'"#,
     );
 }
+
+#[test]
+fn doctor_says_when_the_worker_of_this_machine_reaches_no_server() {
+    run(r#"first; worker s1 w1; export PRISM_DATA_DIR=$PWD/w1/data
+lacks worker-session prismctl doctor
+halt s1; soon says 'worker-session degraded: .*gets no work' prismctl doctor
+serve s1; soon lacks worker-session prismctl doctor"#);
+}
+
+#[test]
+fn a_cluster_that_is_begun_beside_the_data_of_a_worker_is_warned_of() {
+    run(r#"first; worker s1 w1; halt w1; mv w1/data w1/worker
+prismd --bootstrap --api=127.0.0.1:0 --data-dir=w1/server 2> new.log &
+soon grep 'is of a worker of another' new.log"#);
+}

@@ -14,7 +14,7 @@ use prism_faults::point;
 use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::{creds, mounts, namespaces, stdio};
 
-use super::holder;
+use super::{holder, rights};
 use crate::subids::{self, Mapper};
 use crate::{child, hints, slots};
 
@@ -146,10 +146,15 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
-    let has_all = uid == 0 && subids::has_all();
+    let has_all = uid == 0 && subids::has_all() && rights::has_powers();
     if has_all && let Err(e) = namespaces::users(proof, |_| Ok(())) {
         super::heir::appoint(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));
+    }
+    let users = if has_all { 0 } else { libc::CLONE_NEWUSER };
+    if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS) {
+        super::heir::appoint(proof)?;
+        return Ok(Some(why));
     }
     if has_all && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);

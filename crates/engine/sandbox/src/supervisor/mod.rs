@@ -29,6 +29,7 @@ mod peers;
 mod places;
 mod plain;
 mod requests;
+mod rights;
 mod room;
 mod run;
 mod shared_limits;

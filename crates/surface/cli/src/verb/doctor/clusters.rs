@@ -84,7 +84,7 @@ async fn reach(name: String, context: Context) -> Reach {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
             Err(_) if is_former_server(&context) => Err(format!(
-                "this machine is a worker now, and this was its own server: prismctl context rm {name}; whether the worker reaches its server is in its log (journalctl -u prismd)"
+                "this machine is a worker now, and this was its own server: prismctl context rm {name}"
             )),
             Err(e) => Err(e.to_string()),
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
@@ -132,6 +132,25 @@ pub async fn lacks_here(client: &Client) -> Vec<String> {
     lacks
 }
 
+/// Where a worker of this account may have its data.
+fn worker_data() -> impl Iterator<Item = std::path::PathBuf> {
+    server_data()
+        .into_iter()
+        .flat_map(|data| [data.join("worker"), data])
+}
+
+/// That a worker of this account runs, and reaches no server.
+pub fn lost_session() -> Option<Capability> {
+    let why = worker_data().find_map(|data| prism_node::worker_without_session(&data))?;
+    Some(Capability {
+        name: "worker-session".to_owned(),
+        works: false,
+        found: "this machine's worker has no session with a server".to_owned(),
+        lost: format!("this machine's worker gets no work, and keeps trying: {why}"),
+        required: false,
+    })
+}
+
 /// What a server or worker of this machine lacks and this shell does not.
 pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability> {
     let mut lacks = Vec::new();
@@ -164,10 +183,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
             );
         }
     }
-    for data in server_data()
-        .into_iter()
-        .flat_map(|data| [data.join("worker"), data])
-    {
+    for data in worker_data() {
         let found = prism_node::worker_capabilities(&data).unwrap_or_default();
         for c in found.iter().filter(|c| !c.works) {
             add(

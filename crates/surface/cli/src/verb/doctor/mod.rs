@@ -15,7 +15,7 @@ use crate::exit::{Done, Exit, Failure};
 use crate::output::{Format, Out, Table, human};
 use crate::settings::Globals;
 pub use clusters::lacks_here;
-use clusters::{contexts, only_of_servers};
+use clusters::{contexts, lost_session, only_of_servers};
 use show::{capability_table, context_table, document, host_table, losses, verdict};
 
 /// Say what this machine can do, what is missing, and what is lost without it.
@@ -101,6 +101,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
         .map_err(|e| Failure::defect(format!("the look at this machine broke off: {e}")))?;
     let (contexts, file_trouble) = contexts(globals).await;
     capabilities.extend(only_of_servers(&capabilities, &contexts));
+    capabilities.extend(lost_session());
     let missing = capabilities.iter().any(|c| c.required && !c.works);
     if out.format == Format::Table {
         out.table(&host_table(&host))?;

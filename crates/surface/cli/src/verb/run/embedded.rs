@@ -67,7 +67,7 @@ pub async fn start(
         ));
     }
     if !job.volumes.is_empty() && (without.is_some() || job.isolation == IsolationSpec::None) {
-        out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, and `-h` for `tar`");
+        out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, `-h` for `tar`, and `-L` for `cp`, whose copy is else the original");
     }
     Ok(Node {
         embedded,

@@ -1,0 +1,54 @@
+//! What this process may do of all that sandboxes are made with, found out before it enters a namespace: there is no way back.
+
+use std::io;
+use std::path::Path;
+
+use prism_sys::mounts;
+use prism_sys::process::{self, Fork, SingleThread};
+use rustix::thread::CapabilitySet;
+
+/// Whether root has the powers to make sandboxes with the machine's own ids. With only some, as in a container that was given
+/// `SYS_ADMIN`, it gets all of them in a user namespace, as an account does.
+pub fn has_powers() -> bool {
+    let needed = CapabilitySet::SYS_ADMIN
+        | CapabilitySet::NET_ADMIN
+        | CapabilitySet::CHOWN
+        | CapabilitySet::DAC_OVERRIDE
+        | CapabilitySet::FOWNER
+        | CapabilitySet::SETGID
+        | CapabilitySet::SETUID
+        | CapabilitySet::SYS_CHROOT;
+    rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
+}
+
+/// Why nothing can be mounted in new namespaces of these kinds, if they can be made: AppArmor and filters of system calls allow the
+/// one and forbid the other.
+pub fn refused_mounts(proof: SingleThread, kinds: i32) -> Option<String> {
+    const STEPS: [&str; 2] = ["mount in a new namespace", "change the root (pivot_root)"];
+    let is_refused =
+        |done: io::Result<()>| done.is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied);
+    match process::fork(proof, 0, None).ok()? {
+        Fork::Child => {
+            let slave = libc::MS_REC | libc::MS_SLAVE;
+            let step = if process::unshare(proof, kinds).is_err() {
+                0
+            } else if is_refused(mounts::mount("none", Path::new("/"), "none", slave, "")) {
+                1
+            } else if is_refused(mounts::pivot_here()) {
+                // Where it is allowed, the kernel says that this is the root already.
+                2
+            } else {
+                0
+            };
+            process::exit(step)
+        }
+        Fork::Parent(pid) => {
+            let ended = process::reap(Some(pid), true).ok()??;
+            let step = usize::try_from(libc::WEXITSTATUS(ended.status)).ok()?;
+            Some(format!(
+                "{}: it is forbidden here",
+                STEPS.get(step.checked_sub(1)?)?
+            ))
+        }
+    }
+}

@@ -22,6 +22,8 @@ pub(crate) struct Wanted {
     pub objective: Option<String>,
     /// The metric of its early stop, if that is another.
     pub rule: Option<String>,
+    /// The line with the metric of its early stop at which the first rung is.
+    pub first_rung: Option<u32>,
     /// The task that is no beam.
     pub aggregate: Option<u32>,
 }
@@ -33,6 +35,7 @@ impl Wanted {
         Self {
             rule: rule.filter(|rule| Some(rule) != objective.as_ref()),
             objective,
+            first_rung: sweep.early_stop.as_ref().map(|rule| rule.halving().first),
             aggregate: sweep.aggregate_index(),
         }
     }

@@ -1,10 +1,11 @@
 //! From a report and the output that is kept, what is told of a task.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use prism_link::{Stream, TaskOutcome};
-use prism_spec::Last;
+use prism_spec::{Last, MetricScanner};
 use prism_types::{RunReport, StopCause, TaskRef, telling_line};
 
 use crate::logs;
@@ -29,7 +30,7 @@ pub(crate) fn collect(
     dir: &Path,
     wanted: &Wanted,
 ) -> TaskOutcome {
-    let unread = std::cell::Cell::new(None);
+    let unread = Cell::new(None);
     let read = |stream, max| {
         patiently(|| logs::tail(dir, stream, max)).unwrap_or_else(|e| {
             tracing::warn!(?task, error = %e, "could not read a task's output");
@@ -39,11 +40,13 @@ pub(crate) fn collect(
     };
     let metric = wanted.objective.as_deref();
     let mut last = last(report.stdout_bytes, metric, |max| read(Stream::Stdout, max));
-    if let (Some(rule), None) = (&wanted.rule, report.failure()) {
-        let has = |output: &[u8]| prism_spec::last_with(output, rule);
-        if in_ends(report.stdout_bytes, |max| read(Stream::Stdout, max), has).is_none() {
-            add(&mut report.detail, &lacks(rule, &last));
-        }
+    if report.failure().is_none()
+        && let Some(why) = never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
+    {
+        add(
+            &mut report.detail,
+            &format!("it cannot be stopped early: {why}"),
+        );
     }
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
@@ -108,6 +111,36 @@ fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result
     step()
 }
 
+/// Why the rule of its early stop had nothing to decide on before a beam was over.
+fn never_compared(
+    wanted: &Wanted,
+    report: &RunReport,
+    last: &Last,
+    read: impl Fn(usize) -> Vec<u8>,
+) -> Option<String> {
+    let first = wanted.first_rung?;
+    let metric = wanted.rule.as_ref().or(wanted.objective.as_ref())?;
+    let (lines, seen) = (Cell::new(0), Cell::new(0));
+    let has_more = |output: &[u8]| {
+        let mut scanner = MetricScanner::new(metric);
+        let found = output
+            .chunks(1 << 16)
+            .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));
+        lines.set(scanner.finish().or(found).map_or(0, |point| point.step));
+        seen.set(output.len() as u64);
+        (lines.get() > first).then_some(())
+    };
+    if in_ends(report.stdout_bytes, read, has_more).is_some() {
+        return None;
+    }
+    let is_all = report.cause == StopCause::None && seen.get() >= report.stdout_bytes;
+    match lines.get() {
+        // The sweep itself misses its objective.
+        0 => wanted.rule.as_ref().map(|rule| lacks(rule, last)),
+        lines => is_all.then(|| format!("it ended at its line {lines} with {metric}, and the first rung is at line {first} (`first` counts such lines, not epochs)")),
+    }
+}
+
 fn lacks(metric: &str, last: &Last) -> String {
     let result = match last {
         Last::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
@@ -115,7 +148,7 @@ fn lacks(metric: &str, last: &Last) -> String {
     };
     let near = prism_spec::nearest_metric(metric, &result);
     let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-    format!("it cannot be stopped early: it printed no JSON line with {metric}{near}")
+    format!("it printed no JSON line with {metric}{near}")
 }
 
 /// A result without its curves and tables, if that can be kept.

@@ -187,3 +187,36 @@ fn a_list_that_is_refined_into_steps_runs_only_the_points_between() {
     let wanted = json!([0, 0.5, 1, 0.25, 0.75, 0.125, 0.375, 0.625, 0.875]);
     assert_eq!(each(&all.json(), "/point/x"), wanted);
 }
+
+#[test]
+fn what_keeps_an_early_stop_from_working_is_said() {
+    let said = |script, stop, code| {
+        let place = Place::new();
+        let file = written(
+            &place,
+            script,
+            &format!("space: {{x: [1]}}\nearly_stop: {stop}"),
+        );
+        run(&place, &file, code)["message"].to_string()
+    };
+    let few = said(
+        "say acc 1; say acc 2",
+        "{halving: {rounds: 2, first: 10}}",
+        0,
+    );
+    assert!(
+        few.contains("line 2 with acc, and the first rung is at line 10"),
+        "{few}"
+    );
+    let held = said("sleep 600", "{after: 1s}", 3);
+    assert!(held.contains("flushed"), "{held}");
+}
+
+#[test]
+fn a_condition_means_the_number_of_a_rule_however_it_is_spelt() {
+    let place = Place::new();
+    let space =
+        "space: {x: {uniform: [0, 1], step: 0.5}, y: {choice: [1, 2], when: {x: [0.50, 1]}}}";
+    let sweep = run(&place, &written(&place, "say acc $X", space), 0);
+    assert_eq!(each(&sweep, "/point/y"), json!([null, 1, 2, 1, 2]));
+}

@@ -109,6 +109,16 @@ impl Parameters {
                         }
                     }
                 }
+                if other.is_of_reals() {
+                    // `1` means the `1.0` of a rule.
+                    for one in &mut among {
+                        if let Some(number) =
+                            one.parse().ok().and_then(serde_json::Number::from_f64)
+                        {
+                            *one = number.to_string();
+                        }
+                    }
+                }
                 let has = |one: &String| {
                     other
                         .unit_of(one)

@@ -29,6 +29,7 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     if record.state != TaskState::Completed {
         return job.leave_rungs(index);
     }
+    let has_time = job.job.spec.time_counts;
     let Some(objective) = &sweep.objective else {
         return;
     };
@@ -69,7 +70,13 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     // Beside a best, one that has no such field at all may be the true best under another name.
     let is_news = !has_best || !(has_diverged || was_stopped);
     if is_news && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
-        let printed = printed(&object, &objective.metric);
+        let printed = match (&object, was_stopped || has_time) {
+            (Value::Null, true) => format!(
+                "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
+                objective.metric
+            ),
+            _ => printed(&object, &objective.metric),
+        };
         let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
         let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
         let message = format!(

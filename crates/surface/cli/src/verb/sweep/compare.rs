@@ -91,7 +91,9 @@ fn table(sweeps: &[SweepView]) -> Table {
         .filter_map(|s| Some(&s.objective.as_ref()?.metric))
         .collect();
     for metric in metrics {
-        row(&format!("  {metric}"), &|s| {
+        let is_taken = sweeps.iter().any(|s| s.parameters.contains(metric));
+        let of = if is_taken { "result." } else { "" };
+        row(&format!("  {of}{metric}"), &|s| {
             let mut result = s.best.as_ref()?.result.clone();
             flatten(&mut result);
             result.get(metric).map(exact)

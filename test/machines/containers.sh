@@ -81,6 +81,7 @@ verdict "behind an init, work ends with the container" says 'ends with this cont
 install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
 verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
 verdict "verbs of prismctl run after the image's name" docker run --rm --network none prism-checks:image server bootstrap-token
+verdict "so they do after its flags" docker run --rm --network none prism-checks:image --timeout 5s -v -ojson run -- true
 verdict "accounts of the image each have their runs" docker run --rm --network none prism-checks:image sh -ec '
     prismctl run -- true; setpriv --reuid 1000 --regid 1000 --clear-groups env HOME=/ prismctl run -- true'
 verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME= \

@@ -90,14 +90,14 @@ fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
     }))
 }
 
-/// Warns where a cluster is about to be begun beside the data of a worker, as when a container has lost its variables.
+/// Warns where a server of its own starts beside the data of a worker, as when the settings or variables that made it one are lost.
 pub(crate) fn note_worker_beside(data: &Path) {
     let worker = data.with_file_name("worker");
-    if prism_node::started_as(data).is_none()
+    if !prism_node::is_running(&worker)
         && prism_node::started_as(&worker) == Some(prism_node::StartedAs::Worker)
     {
         tracing::warn!(
-            "this begins a new cluster, though {} is of a worker of another; that one goes on with --role=worker or PRISM_ROLE=worker",
+            "this is the server of a cluster of its own, though {} is of a worker of another; that one goes on with role = \"worker\" in the settings, or PRISM_ROLE=worker; if it is not needed, remove that directory",
             worker.display()
         );
     }

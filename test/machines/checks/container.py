@@ -43,6 +43,14 @@ def packages():
     run(f"export {own}; prismctl run --local none.yaml {' '.join(re.findall('--env [^ ]+', said))}")
 
 
+@check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
+def relative():
+    run("mkdir src; touch src/own.py; PYTHONPATH=src prismctl run --local -- python3 -c 'import own'")
+    run("mkdir -p .venv/bin; touch .venv/pyvenv.cfg; ln -s /usr/bin/python3 .venv/bin/python")
+    said = run("prismctl run --local -- .venv/bin/python -V 2>&1 || true")
+    assert "--volume .venv" in said and "--file" not in said, said
+
+
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)

@@ -61,6 +61,15 @@ def remove():
     run("test -e /etc/prism/prism.toml && test -d /var/lib/prism")
 
 
+@check("a purge spares the data of another installation")
+def spare():
+    said = run("touch /usr/bin/prismd; /var/lib/dpkg/info/prism.postrm purge 2>&1; rm /usr/bin/prismd")
+    assert "another installation" in said, said
+    said = run("flock /var/lib/prism/server/node.lock /var/lib/dpkg/info/prism.postrm purge 2>&1")
+    assert "runs from /var/lib/prism/server" in said, said
+    run("test -e /etc/prism/prism.toml && test -e /var/lib/prism/server/format")
+
+
 @check("a purge leaves nothing")
 def purge():
     run("mkdir /var/lib/prism/worker && mount -t tmpfs disk /var/lib/prism/worker && touch /var/lib/prism/worker/format")

@@ -6,7 +6,7 @@ use rustix::fs::StatVfsMountFlags;
 
 /// What is lost where a sandbox cannot have its files on disk.
 pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
-                           container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one with PRISM_DATA_DIR";
+                           container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one: with PRISM_DATA_DIR for a server, with XDG_STATE_HOME for `prismctl run` too";
 
 const CONTAINER: &str = "no sandbox can be made; allow this container to make them: docker run --security-opt seccomp=unconfined \
                          --security-opt apparmor=unconfined --security-opt systempaths=unconfined, in a pod's securityContext \

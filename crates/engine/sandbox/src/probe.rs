@@ -37,8 +37,12 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
         }
         // Nothing runs without one; why it does not start may be among what is missing.
         Err(e) => std::iter::once(broken(e.to_string()))
-            // Whether ids have to be mapped at all only a supervisor finds out.
-            .chain(parts().into_iter().filter(|p| p.name != "idmapped-mounts"))
+            // Whether ids have to be mapped at all, and which control groups it gets, only a supervisor finds out.
+            .chain(
+                parts()
+                    .into_iter()
+                    .filter(|p| p.name != "idmapped-mounts" && !p.name.starts_with("cgroup")),
+            )
             .collect(),
     };
     // An overlay leaves directories there that only this way removes.

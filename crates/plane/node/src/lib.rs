@@ -57,4 +57,4 @@ pub use prism_worker::{PlainInstead, capacity, memory};
 pub use recover::{LeftBehind, Survey, Survivor, survey};
 pub use remembered::{StartedAs, started_as};
 pub use worker_node::{WorkerNode, start_worker};
-pub use worker_status::{worker_capabilities, worker_without_session};
+pub use worker_status::{is_running, worker_capabilities, worker_without_session};

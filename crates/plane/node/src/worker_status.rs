@@ -38,7 +38,8 @@ pub fn worker_capabilities(data: &Path) -> Option<Vec<Capability>> {
     is_running(data).then_some(all)
 }
 
-fn is_running(data: &Path) -> bool {
+/// Whether a node runs from this directory.
+pub fn is_running(data: &Path) -> bool {
     File::open(data.join("node.lock"))
         .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

@@ -25,6 +25,7 @@ const PASSED_ON: &[&str] = &[
     "R_LIBS",
     "R_LIBS_USER",
     "SSL_CERT_FILE",
+    "TZ",
     "USER",
     "VIRTUAL_ENV",
     "http_proxy",
@@ -39,6 +40,19 @@ const IN_HOME: &[(&str, &str)] = &[
     ("RUSTUP_HOME", ".rustup"),
 ];
 
+/// A list of folders as it is meant from this process's directory: a task has another. Any other value stays.
+fn from_anywhere(name: &str, value: String) -> String {
+    if !name.ends_with("PATH") && !name.contains("LIB") {
+        return value;
+    }
+    let whole = value.split(':').map(|part| {
+        let is_relative = !part.is_empty() && !part.starts_with(['/', '~']);
+        let whole = std::path::absolute(part).ok().filter(|_| is_relative);
+        whole.map_or(part.to_owned(), |path| path.display().to_string())
+    });
+    whole.collect::<Vec<_>>().join(":")
+}
+
 /// A task's variables with those of this process.
 pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
     let own = |name: &str| std::env::var(name).ok();
@@ -47,7 +61,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
         return env;
     };
     if let Some(own) = own("PATH") {
-        path.1 = own;
+        path.1 = from_anywhere("PATH", own);
     }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);
@@ -59,7 +73,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
         .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
     for (name, value) in said.chain(defaults) {
         if let Some(value) = value.filter(|_| env.iter().all(|(set, _)| set != name)) {
-            env.push((name.to_owned(), value));
+            env.push((name.to_owned(), from_anywhere(name, value)));
         }
     }
     env

@@ -165,7 +165,11 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
         }
     }
     if !unsent.is_empty() {
-        let flags: Vec<String> = unsent.iter().map(|path| format!("--file {path}")).collect();
+        let flag = |path: &String| match crate::unsent::environment_of(Path::new("."), path) {
+            Some(folder) => format!("--volume {folder}"),
+            None => format!("--file {path}"),
+        };
+        let flags: Vec<String> = unsent.iter().map(flag).collect();
         out.note(&format!(
             "not sent along, though the command names it: {}; to send it: {}",
             unsent.join(", "),

@@ -1,9 +1,12 @@
 //! A server of this account that has just been started, as by `docker run -d`: it says how it is reached once it is ready.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::dirs;
 use crate::exit::Failure;
 use crate::settings::{Globals, Target};
 
@@ -67,10 +70,20 @@ fn tells_us(process: &Path) -> bool {
     let Ok(variables) = std::fs::read(process.join("environ")) else {
         return true;
     };
-    let its = variables
-        .split(|byte| *byte == 0)
-        .find_map(|pair| pair.strip_prefix(b"XDG_CONFIG_HOME="));
-    let ours = std::env::var_os("XDG_CONFIG_HOME");
-    its.zip(ours)
-        .is_none_or(|(its, ours)| its == ours.as_encoded_bytes())
+    let place = |name: &str| {
+        let mut pairs = variables.split(|byte| *byte == 0);
+        let value = pairs.find_map(|pair| pair.strip_prefix(name.as_bytes()))?;
+        Some(Path::new(OsStr::from_bytes(value))).filter(|path| path.is_absolute())
+    };
+    let is_read = |config: PathBuf| {
+        [dirs::config(), dirs::usual_config()].contains(&Some(config.join("prism")))
+    };
+    match (place("XDG_CONFIG_HOME="), place("HOME=")) {
+        (Some(config), _) => is_read(config.to_owned()),
+        // Where that cannot be written, both take the same other place.
+        (None, Some(home)) if std::env::var_os("XDG_CONFIG_HOME").is_some() => {
+            is_read(home.join(".config"))
+        }
+        (None, _) => true,
+    }
 }

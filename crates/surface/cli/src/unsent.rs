@@ -29,6 +29,12 @@ pub struct Origin {
     has_file: Option<bool>,
 }
 
+/// The virtual environment that a path beneath a folder lies in: a file of it is of no use alone.
+pub fn environment_of<'a>(folder: &Path, path: &'a str) -> Option<&'a str> {
+    let mut above = Path::new(path).ancestors().filter_map(Path::to_str);
+    above.find(|dir| !dir.is_empty() && folder.join(dir).join("pyvenv.cfg").is_file())
+}
+
 impl Origin {
     /// It was submitted some time before, from here most likely.
     pub fn unknown() -> Self {
@@ -89,6 +95,12 @@ impl Origin {
         }
         if volumes::shows(spec, &self.folder.join(&path)) {
             return None;
+        }
+        if let Some(folder) = environment_of(&self.folder, &path) {
+            return Some(format!(
+                "{folder} is an environment of Python here, and tasks have none of this name: {}",
+                self.volume(folder)
+            ));
         }
         // From the working directory of the task it would be found under another name only.
         let (go_to, path) = match beside.is_empty() || name.is_module {

@@ -121,7 +121,10 @@ impl WhatArgs {
             Some(file) => {
                 let Some(script) = Script::at(file) else {
                     self.is_no_command(file)?;
-                    self.only_of_commands()?;
+                    // One that is not there may be a script with a slip in its name.
+                    if file.exists() || file.as_os_str() == "-" {
+                        self.only_of_commands()?;
+                    }
                     if file.as_os_str() != "-" {
                         input::note_unused(out);
                     }

@@ -56,9 +56,9 @@ pub async fn start(
     };
     let without = match embedded.plain {
         PlainInstead::All => Some("no sandbox can be made here"),
-        PlainInstead::WithDisk if job.resources.disk.0 > 0 => {
-            Some("no sandbox with files on disk can be made here")
-        }
+        PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(
+            "no sandbox with files on disk can be made where runs are kept (XDG_STATE_HOME names another place)",
+        ),
         PlainInstead::WithDisk | PlainInstead::None => None,
     };
     if let Some(why) = without {

@@ -147,6 +147,10 @@ impl Beside<'_> {
         let mut hangup = (!is_hangup_ignored())
             .then(|| signal(SignalKind::hangup()).ok())
             .flatten();
+        // It may have changed before anybody listened: Docker sets it just after the start.
+        if self.tty {
+            self.resize().await;
+        }
         let mut before: Option<Instant> = None;
         loop {
             let name = tokio::select! {

@@ -173,6 +173,9 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
             );
             let failure = failure.because(prism_types::Reason::StartFailed, "");
             return Err(match why.contains("not found") {
+                true if why.contains("/etc/alternatives") => failure.next(format!(
+                    "if it was installed on the node since the sandbox started: prismctl sandbox stop {sandbox}; prismctl sandbox start {sandbox}"
+                )),
                 true => failure.next(format!(
                     "see what is there: prismctl sandbox exec {sandbox} -- ls /usr/bin"
                 )),

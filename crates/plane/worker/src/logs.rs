@@ -86,6 +86,11 @@ fn read_full_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize
     Ok(got)
 }
 
+/// Where what is kept of a stream begins.
+pub(crate) fn first_kept(dir: &Path, stream: Stream) -> Option<u64> {
+    Some(segments(dir, stream).ok()?.first()?.0)
+}
+
 /// The last `max` bytes of a stream.
 pub(crate) fn tail(dir: &Path, stream: Stream, max: usize) -> io::Result<Vec<u8>> {
     let Some((base, path)) = segments(dir, stream)?.pop() else {

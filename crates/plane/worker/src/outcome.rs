@@ -1,11 +1,13 @@
 //! From a report and the output that is kept, what is told of a task.
 
+mod beam;
+
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use prism_link::{Stream, TaskOutcome};
-use prism_spec::{Last, MetricScanner};
+use prism_spec::Last;
 use prism_types::{RunReport, StopCause, TaskRef, telling_line};
 
 use crate::logs;
@@ -41,7 +43,8 @@ pub(crate) fn collect(
     let metric = wanted.objective.as_deref();
     let mut last = last(report.stdout_bytes, metric, |max| read(Stream::Stdout, max));
     if report.failure().is_none()
-        && let Some(why) = never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
+        && let Some(why) =
+            beam::never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
     {
         add(
             &mut report.detail,
@@ -50,7 +53,10 @@ pub(crate) fn collect(
     }
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
-        add_metric(&mut found.text, metric, report.stdout_bytes, output);
+        beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
+    }
+    if let Some(why) = metric.and_then(|metric| beam::cut_off(metric, &report, &last, dir)) {
+        add(&mut report.detail, &why);
     }
     let result = match last {
         Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
@@ -59,7 +65,7 @@ pub(crate) fn collect(
             let why = format!("its result has {bytes} bytes, and at most {RESULT_MAX} are kept");
             add(&mut report.detail, &why);
             // A beam is ranked all the same.
-            metric.and_then(|_| small_fields(&found.text))
+            metric.and_then(|_| beam::small_fields(&found.text))
         }
         Last::Broken(why) => {
             add(
@@ -111,55 +117,6 @@ fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result
     step()
 }
 
-/// Why the rule of its early stop had nothing to decide on before a beam was over.
-fn never_compared(
-    wanted: &Wanted,
-    report: &RunReport,
-    last: &Last,
-    read: impl Fn(usize) -> Vec<u8>,
-) -> Option<String> {
-    let first = wanted.first_rung?;
-    let metric = wanted.rule.as_ref().or(wanted.objective.as_ref())?;
-    let (lines, seen) = (Cell::new(0), Cell::new(0));
-    let has_more = |output: &[u8]| {
-        let mut scanner = MetricScanner::new(metric);
-        let found = output
-            .chunks(1 << 16)
-            .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));
-        lines.set(scanner.finish().or(found).map_or(0, |point| point.step));
-        seen.set(output.len() as u64);
-        (lines.get() > first).then_some(())
-    };
-    if in_ends(report.stdout_bytes, read, has_more).is_some() {
-        return None;
-    }
-    let is_all = report.cause == StopCause::None && seen.get() >= report.stdout_bytes;
-    match lines.get() {
-        // The sweep itself misses its objective.
-        0 => wanted.rule.as_ref().map(|rule| lacks(rule, last)),
-        lines => is_all.then(|| format!("it ended at its line {lines} with {metric}, and the first rung is at line {first} (`first` counts such lines, not epochs)")),
-    }
-}
-
-fn lacks(metric: &str, last: &Last) -> String {
-    let result = match last {
-        Last::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
-        Last::Broken(_) | Last::None => serde_json::Value::Null,
-    };
-    let near = prism_spec::nearest_metric(metric, &result);
-    let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-    format!("it printed no JSON line with {metric}{near}")
-}
-
-/// A result without its curves and tables, if that can be kept.
-fn small_fields(result: &str) -> Option<String> {
-    let mut fields: serde_json::Map<_, _> = serde_json::from_str(result).ok()?;
-    fields.retain(|_, value| value.to_string().len() <= 256);
-    serde_json::to_string(&fields)
-        .ok()
-        .filter(|text| text.len() <= RESULT_MAX)
-}
-
 /// The last object of an output of so many bytes. Of most the end does, and a long log may come after it.
 fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> Last {
     let mut found = Last::None;
@@ -179,28 +136,6 @@ fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> La
         before = max;
     }
     found
-}
-
-/// Adds a metric to a result without it, from the last object of the output that has it.
-fn add_metric(result: &mut String, metric: &str, bytes: u64, read: impl Fn(usize) -> Vec<u8>) {
-    let value = |text: &str| {
-        let mut object = serde_json::from_str::<serde_json::Value>(text).ok()?;
-        object.get_mut(metric).map(serde_json::Value::take)
-    };
-    if value(result).is_none()
-        && let Some(whole) = in_ends(bytes, &read, |output| {
-            prism_spec::with_metric(result, output, metric)
-        })
-    {
-        *result = whole;
-    }
-    if value(result).is_some_and(|v| v.is_null())
-        && let Some(whole) = in_ends(bytes, &read, |output| {
-            prism_spec::with_last_measured(result, output, metric)
-        })
-    {
-        *result = whole;
-    }
 }
 
 /// What is found in the end of an output of so many bytes, in more of it if it is not there.

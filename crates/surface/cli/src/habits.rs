@@ -75,5 +75,22 @@ fn of_sweep(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
     let unset = unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $"));
     let hides_failure = line.contains(" | ") && !line.contains("pipefail");
     let pipe = hides_failure.then(|| "a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
-    unset.chain(pipe).collect()
+    unset.chain(pipe).chain(slips(spec, sweep)).collect()
+}
+
+/// Names in braces in variables that are nearly those of parameters. Others may be of a format of the program's own.
+fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
+    let parameters = sweep.parameters();
+    let slip = |variable: &str, name: &str| {
+        let near = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
+        (near != name).then(|| format!("{{{name}}} in the variable {variable} is no parameter, and stays as it is; did you mean {{{near}}}?"))
+    };
+    let each = spec.env.iter().flat_map(|(variable, text)| {
+        let names = text
+            .split('{')
+            .skip(1)
+            .filter_map(|rest| rest.split_once('}'));
+        names.filter_map(move |(name, _)| slip(variable, name))
+    });
+    each.collect()
 }

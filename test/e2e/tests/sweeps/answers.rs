@@ -220,3 +220,30 @@ fn a_condition_means_the_number_of_a_rule_however_it_is_spelt() {
     let sweep = run(&place, &written(&place, "say acc $X", space), 0);
     assert_eq!(each(&sweep, "/point/y"), json!([null, 1, 2, 1, 2]));
 }
+
+#[test]
+fn a_value_that_went_with_the_beginning_of_a_long_output_is_missed() {
+    let place = Place::new();
+    let script = "say acc $X; [ $X = 1 ] || yes $(seq -s. 300) | head -c 40000000";
+    let sweep = run(&place, &written(&place, script, "space: {x: [1, 2]}"), 3);
+    let said = sweep["message"].to_string();
+    assert!(
+        said.contains("(log limit); its acc may be missing"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_slip_in_a_variable_is_named_at_once() {
+    let place = Place::new();
+    let file = written(
+        &place,
+        "say acc 1",
+        "env: {O: '{optimiser} {message}'}\nspace: {optimizer: [a]}",
+    );
+    let said = place.ctl(&["run", &file]).expect(0).stderr;
+    assert!(
+        said.contains("did you mean {optimizer}?") && !said.contains("{message}"),
+        "{said}"
+    );
+}

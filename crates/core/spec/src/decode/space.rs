@@ -144,7 +144,7 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
         return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
     }
     c.only(
-        FORMS,
+        &format!("{FORMS}; a parameter within another is named so: model.lr"),
         &[
             "choice",
             "range",

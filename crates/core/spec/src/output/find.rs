@@ -35,7 +35,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     };
     let mut python: Option<Object> = None;
     let mut broken = None;
-    for found in Objects::of(output) {
+    for found in Objects::of(output, metric) {
         match found {
             Ok(found) if found.is_json => {
                 let is_again = |later: &Object| {
@@ -63,7 +63,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
 
 /// The value of a field, as JSON, in the last object that has it.
 pub fn last_with(output: &[u8], field: &str) -> Option<String> {
-    let mut objects = Objects::of(output).filter_map(Result::ok);
+    let mut objects = Objects::of(output, Some(field)).filter_map(Result::ok);
     objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
 }
 
@@ -74,7 +74,7 @@ const CARRIED_MAX: usize = 256;
 pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> {
     let mut all = values(result);
     let mut known: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
-    for found in Objects::of(output).filter_map(Result::ok) {
+    for found in Objects::of(output, Some(metric)).filter_map(Result::ok) {
         for (name, value) in values(&lifted(found.text, metric)) {
             let fits = value.len() <= CARRIED_MAX && all.len() < 64;
             if (fits || name == metric) && known.insert(name.clone()) {
@@ -91,6 +91,8 @@ pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> 
 /// Everything in an output that is an object or looks like one, the last first; of the latter what of it cannot be read.
 struct Objects<'a> {
     output: &'a [u8],
+    /// The field that counts also where the rest of its object cannot be read.
+    metric: Option<&'a str>,
     /// What is above has not been looked at.
     end: usize,
     /// How many bytes may still be gone over for objects on several lines.
@@ -99,9 +101,10 @@ struct Objects<'a> {
 }
 
 impl<'a> Objects<'a> {
-    fn of(output: &'a [u8]) -> Self {
+    fn of(output: &'a [u8], metric: Option<&'a str>) -> Self {
         Self {
             output,
+            metric,
             end: output.len(),
             left: output.len().saturating_mul(WALKS),
             is_whole: true,
@@ -149,12 +152,50 @@ impl Iterator for Objects<'_> {
                     let is_whole = self.is_whole || !found.is_json;
                     return Some(Ok(Object { is_whole, ..found }));
                 }
-                Some((text, Err(at))) if text.contains(':') => return Some(Err(shown(text, at))),
+                Some((text, Err(at))) if text.contains(':') => {
+                    let alone = self.metric.and_then(|metric| metric_alone(text, metric));
+                    return Some(alone.ok_or_else(|| shown(text, at)));
+                }
                 _ => {}
             }
         }
         None
     }
+}
+
+/// An object with only the metric of one that cannot be read, as a text if it is no number: an earlier value must not stand in for it.
+fn metric_alone(text: &str, metric: &str) -> Option<Object> {
+    let names = ['"', '\''].map(|quote| format!("{quote}{metric}{quote}:"));
+    let (before, after) = names.iter().find_map(|name| text.split_once(name))?;
+    if before.matches('{').count() != before.matches('}').count() + 1 {
+        return None;
+    }
+    let value = after.split([',', '}']).next()?.trim();
+    // `0,5` is a number of another language, and not 0.
+    let rest = after.trim_start()[value.len()..].trim_start_matches([',', ' ', '\n']);
+    let is_whole = !rest.starts_with(|c: char| c.is_ascii_digit());
+    let number = value
+        .parse()
+        .ok()
+        .and_then(serde_json::Number::from_f64)
+        .filter(|_| is_whole);
+    let written = || {
+        after
+            .split(['}', '"', '\''])
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .trim_end_matches(',')
+            .chars()
+            .take(SHOWN)
+            .collect::<String>()
+    };
+    let value = number.map_or_else(|| written().into(), serde_json::Value::Number);
+    Some(Object {
+        text: serde_json::json!({ metric: value }).to_string(),
+        is_json: false,
+        is_whole: true,
+    })
 }
 
 /// Where a list begins that is printed with its items indented, and closed at `last`.
@@ -310,6 +351,23 @@ mod tests {
         };
         assert_eq!(text("acc"), r#"{"acc":0.9,"best":2}"#);
         assert_eq!(text("epoch"), r#"{"acc":0.7,"epoch":3}"#);
+    }
+
+    #[test]
+    fn no_earlier_value_stands_in_for_one_in_a_line_that_cannot_be_read() {
+        for (end, value) in [
+            (r#"{"loss": , "n": 2}"#, r#""""#),
+            (r#"{"loss": 0,5, "n": 2}"#, r#""0,5""#),
+            ("{'loss': 0.5, 'net': <Net>}", "0.5"),
+            ("{'best': {'loss': 0.5}, 'net': <Net>}", "0.1"),
+        ] {
+            let output = format!("{{\"loss\": 0.1}}\n{end}\n");
+            let found = last_object_for(output.as_bytes(), Some("loss"));
+            assert!(
+                matches!(&found, Last::Object(o) if o.text == format!("{{\"loss\":{value}}}")),
+                "{end}: {found:?}"
+            );
+        }
     }
 
     #[test]

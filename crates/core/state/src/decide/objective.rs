@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::Objective;
-use prism_types::{JobId, TaskState};
+use prism_types::{JobId, Reason, TaskState};
 use serde_json::Value;
 
 use super::draft::Draft;
@@ -16,6 +16,8 @@ use crate::{Best, ResultRecord, Subject};
 pub(super) const NO_BEST: &str = "no best yet: ";
 /// How it tells of a beam that has no such field.
 const PRINTED: &str = "it printed";
+/// How a node tells that it could not look at all that a beam printed.
+const MISSING: &str = "may be missing";
 /// Fields of a result that are named where the metric is not among them.
 const NAMED_MAX: usize = 8;
 
@@ -29,7 +31,6 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     if record.state != TaskState::Completed {
         return job.leave_rungs(index);
     }
-    let has_time = job.job.spec.time_counts;
     let Some(objective) = &sweep.objective else {
         return;
     };
@@ -70,7 +71,9 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     // Beside a best, one that has no such field at all may be the true best under another name.
     let is_news = !has_best || !(has_diverged || was_stopped);
     if is_news && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
-        let printed = match (&object, was_stopped || has_time) {
+        let detail = &record.report.detail;
+        let printed = match (&object, record.reason == Some(Reason::EarlyStopped)) {
+            _ if detail.contains(MISSING) => detail.clone(),
             (Value::Null, true) => format!(
                 "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
                 objective.metric
@@ -100,7 +103,7 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
     if better {
         if job.record().cancel.is_none() && job.record().message.starts_with(NO_BEST) {
             let message = &mut job.record_mut().message;
-            *message = match message.contains(PRINTED) {
+            *message = match message.contains(PRINTED) || message.contains(MISSING) {
                 true => message.replacen(NO_BEST, DOUBT, 1),
                 false => String::new(),
             };

@@ -145,6 +145,9 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             }
             let answer = server.ask(ask).await?;
             out.note(&extended(&typed(&answer)?));
+            if points.is_some() {
+                out.note("they run the script and files as these were submitted");
+            }
             super::run::note_unseen(&answer, !server.is_embedded);
             let exit = until_over(&answer, detach, server, out).await?;
             if !detach && exit != Exit::Interrupted {

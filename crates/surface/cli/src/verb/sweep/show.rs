@@ -187,6 +187,14 @@ pub fn ended(sweep: &SweepView) -> Exit {
     match job::ended(sweep.status) {
         // It was asked which is best.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
+        Exit::Ok
+            if sweep
+                .message
+                .as_ref()
+                .is_some_and(|said| said.contains("may be missing")) =>
+        {
+            Exit::Partial
+        }
         Exit::Partial if all_well => Exit::Ok,
         other => other,
     }

@@ -1,0 +1,100 @@
+//! What the output of a beam says of its sweep's metrics, and why it does not.
+
+use std::cell::Cell;
+use std::path::Path;
+
+use prism_link::Stream;
+use prism_spec::{Last, MetricScanner};
+use prism_types::{RunReport, StopCause};
+
+use super::{RESULT_MAX, in_ends};
+use crate::logs;
+use crate::metrics::Wanted;
+
+/// Adds a metric to a result without it, from the last object of the output that has it.
+pub(super) fn add_metric(
+    result: &mut String,
+    metric: &str,
+    bytes: u64,
+    read: impl Fn(usize) -> Vec<u8>,
+) {
+    let value = |text: &str| {
+        let mut object = serde_json::from_str::<serde_json::Value>(text).ok()?;
+        object.get_mut(metric).map(serde_json::Value::take)
+    };
+    if value(result).is_none()
+        && let Some(whole) = in_ends(bytes, &read, |output| {
+            prism_spec::with_metric(result, output, metric)
+        })
+    {
+        *result = whole;
+    }
+    if value(result).is_some_and(|v| v.is_null())
+        && let Some(whole) = in_ends(bytes, &read, |output| {
+            prism_spec::with_last_measured(result, output, metric)
+        })
+    {
+        *result = whole;
+    }
+}
+
+/// A result without its curves and tables, if that can be kept.
+pub(super) fn small_fields(result: &str) -> Option<String> {
+    let mut fields: serde_json::Map<_, _> = serde_json::from_str(result).ok()?;
+    fields.retain(|_, value| value.to_string().len() <= 256);
+    serde_json::to_string(&fields)
+        .ok()
+        .filter(|text| text.len() <= RESULT_MAX)
+}
+
+/// Why the rule of its early stop had nothing to decide on before a beam was over.
+pub(super) fn never_compared(
+    wanted: &Wanted,
+    report: &RunReport,
+    last: &Last,
+    read: impl Fn(usize) -> Vec<u8>,
+) -> Option<String> {
+    let first = wanted.first_rung?;
+    let metric = wanted.rule.as_ref().or(wanted.objective.as_ref())?;
+    let (lines, seen) = (Cell::new(0), Cell::new(0));
+    let has_more = |output: &[u8]| {
+        let mut scanner = MetricScanner::new(metric);
+        let found = output
+            .chunks(1 << 16)
+            .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));
+        lines.set(scanner.finish().or(found).map_or(0, |point| point.step));
+        seen.set(output.len() as u64);
+        (lines.get() > first).then_some(())
+    };
+    if in_ends(report.stdout_bytes, read, has_more).is_some() {
+        return None;
+    }
+    let is_all = report.cause == StopCause::None && seen.get() >= report.stdout_bytes;
+    match lines.get() {
+        // The sweep itself misses its objective.
+        0 => wanted.rule.as_ref().map(|rule| lacks(rule, last)),
+        lines => is_all.then(|| format!("it ended at its line {lines} with {metric}, and the first rung is at line {first} (`first` counts such lines, not epochs)")),
+    }
+}
+
+fn lacks(metric: &str, last: &Last) -> String {
+    let result = match last {
+        Last::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
+        Last::Broken(_) | Last::None => serde_json::Value::Null,
+    };
+    let near = prism_spec::nearest_metric(metric, &result);
+    let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+    format!("it printed no JSON line with {metric}{near}")
+}
+
+/// Says so where a result lacks its metric and the beginning of the output in `dir` is not kept.
+pub(super) fn cut_off(metric: &str, report: &RunReport, last: &Last, dir: &Path) -> Option<String> {
+    let has_it = matches!(last, Last::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
+    if has_it || report.failure().is_some() {
+        return None;
+    }
+    logs::first_kept(dir, Stream::Stdout).filter(|from| *from > 0)?;
+    Some(format!(
+        "its {metric} may be missing for that: print it last, or the rest to standard error"
+    ))
+}

@@ -90,6 +90,8 @@ verdict "input that is piped into a container reaches the task" sh -c '
     { sleep 1; echo late; } | docker run -i --rm --network none prism-checks:image run -- cat | grep -x late'
 verdict "a further capability leaves plain processes where the filter forbids sandboxes" \
     docker run --rm --network none --cap-add SYS_ADMIN prism-checks:image run -- true
+verdict "an image that lacks programs is not told of flags" docker run --rm --network none --security-opt seccomp=unconfined prism-checks:image \
+    bash -c 'rm -r /tmp /usr/bin/sh; said=$(prismctl doctor); echo "$said"; [[ $said = *coreutils* && $said != *seccomp=* && $said != *module* ]]'
 verdict "a further capability takes no sandboxes away" \
     docker run --rm --network none --cap-add SYS_ADMIN --security-opt seccomp=unconfined prism-checks:image doctor
 

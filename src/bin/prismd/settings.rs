@@ -434,9 +434,9 @@ fn servers(given: Option<&str>, mode: Mode) -> Result<Vec<String>, String> {
 }
 
 fn has_port(server: &str) -> bool {
-    server
-        .rsplit_once(':')
-        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p != 0))
+    server.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|p| p != 0)
+    })
 }
 
 /// The token in a file; `None` when there is no such file, as after it was removed from a machine that has joined.

@@ -46,6 +46,7 @@ def packages():
 @check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
 def relative():
     run("mkdir src; touch src/own.py; PYTHONPATH=src prismctl run --local -- python3 -c 'import own'")
+    run("mkdir bin; ln -s /bin/true bin/tool; HOME=$PWD PATH=\"~/bin:$PATH\" prismctl run --local -- tool")
     run("mkdir -p .venv/bin; touch .venv/pyvenv.cfg; ln -s /usr/bin/python3 .venv/bin/python")
     said = run("prismctl run --local -- .venv/bin/python -V 2>&1 || true")
     assert "--volume .venv" in said and "--file" not in said, said
@@ -62,6 +63,13 @@ def threads():
     many = "import threading, time; [threading.Thread(target=time.sleep, args=[1]).start() for _ in range(64)]"
     said = run(["prismctl", "run", "--local", "--", "python3", "-c", many], status=1)
     assert "each thread counts 8 MiB" in " ".join(said.split()), said
+
+
+@check("a task that misses a folder at the top is told how to get it", OPEN)
+def top_folder():
+    said = " ".join(run(["prismctl", "run", "--local", "--", "cd /checks"], status=1).split())
+    assert "--volume /checks:/checks" in said and "--isolation none" in said, said
+    run(["prismctl", "run", "--local", "--isolation", "none", "--", "cd /checks"])
 
 
 @check("doctor in an open container says that sandboxes run", OPEN)

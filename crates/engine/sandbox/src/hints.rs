@@ -8,6 +8,10 @@ use rustix::fs::StatVfsMountFlags;
 pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
                            container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one: with PRISM_DATA_DIR for a server, with XDG_STATE_HOME for `prismctl run` too";
 
+/// What to do where a sandbox is made, and finds no programs.
+pub const NO_TOOLS: &str = "sandboxes see the programs of this machine or image, and are tried with sh, grep and coreutils: install these, or \
+                            begin the image with one that has them, such as debian:stable-slim";
+
 const CONTAINER: &str = "no sandbox can be made; allow this container to make them: docker run --security-opt seccomp=unconfined \
                          --security-opt apparmor=unconfined --security-opt systempaths=unconfined, in a pod's securityContext \
                          `seccompProfile: {type: Unconfined}` and `appArmorProfile: {type: Unconfined}`; or \

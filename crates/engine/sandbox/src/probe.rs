@@ -314,10 +314,16 @@ fn enter(proof: SingleThread, kinds: i32) -> Result<(), String> {
     Ok(())
 }
 
+/// An image may lack `/tmp`.
+fn temporary() -> &'static Path {
+    let usual = Some(Path::new("/tmp")).filter(|dir| dir.is_dir());
+    usual.unwrap_or(Path::new("/dev/shm"))
+}
+
 /// A scratch file system at a place that every host has; seen by this child only.
 fn scratch(proof: SingleThread) -> Result<PathBuf, String> {
     enter(proof, libc::CLONE_NEWNS)?;
-    let at = Path::new("/tmp");
+    let at = temporary();
     mounts::mount("tmpfs", at, "tmpfs", libc::MS_NODEV, "size=1m")
         .map_err(|e| format!("mount a tmpfs: {e}"))?;
     Ok(at.to_owned())
@@ -328,8 +334,11 @@ fn overlay(proof: SingleThread) -> Result<(), String> {
     for dir in ["lower", "upper", "work", "merged"] {
         fs::create_dir(at.join(dir)).map_err(|e| e.to_string())?;
     }
-    let options = "lowerdir=/tmp/lower,upperdir=/tmp/upper,workdir=/tmp/work,userxattr";
-    mounts::mount("overlay", &at.join("merged"), "overlay", 0, options)
+    let options = format!(
+        "lowerdir={0}/lower,upperdir={0}/upper,workdir={0}/work,userxattr",
+        at.display()
+    );
+    mounts::mount("overlay", &at.join("merged"), "overlay", 0, &options)
         .map_err(|e| e.to_string())?;
     fs::write(at.join("merged/file"), "x").map_err(|e| format!("write into it: {e}"))
 }
@@ -365,7 +374,7 @@ fn idmap(proof: SingleThread) -> Result<String, String> {
     process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| e.to_string())?;
     let pool = slots::Slots::new(proof, true, 0);
     let (_, user) = pool.make_namespaces(1 << 28).map_err(|e| e.to_string())?;
-    let mut tree = mounts::clone_tree(Path::new("/tmp"), false).map_err(|e| e.to_string())?;
+    let mut tree = mounts::clone_tree(temporary(), false).map_err(|e| e.to_string())?;
     tree.restrict(true, Some(user.as_fd()))
         .map_err(|e| e.to_string())?;
     Ok("mounted".into())

@@ -91,8 +91,7 @@ pub(crate) async fn reach(
             let why = told.unwrap_or_else(|| why.to_string());
             MemberError::NotTrusted { address, why }
         } else if is_alert(&why, AlertDescription::NoApplicationProtocol) {
-            let what = "that it speaks no version of the protocol that this node speaks";
-            MemberError::Protocol { address, what }
+            MemberError::OtherProtocol { address }
         } else {
             MemberError::Unreachable { address, why }
         }

@@ -39,6 +39,14 @@ pub enum MemberError {
     /// The cluster said no.
     #[error("{0}")]
     Refused(#[from] Rejection),
+    /// It speaks TLS, and none of the protocols that members speak.
+    #[error(
+        "{address} is not where members of this version come to: it may be the port of the API (8008) in the place of that of --serf (4200), or a server of another version"
+    )]
+    OtherProtocol {
+        /// Where.
+        address: SocketAddr,
+    },
     /// What was said is not understood.
     #[error(
         "{address} said something that is not understood: {what}; is it a server of another version?"

@@ -275,6 +275,9 @@ impl NodeError {
             | Self::Unknown(..) => {
                 "see that a server is there, started with --serf: --join HOST:PORT"
             }
+            Self::Member(MemberError::OtherProtocol { .. }) => {
+                "give --join the address that its start names behind `members`"
+            }
             Self::Renamed(..) => {
                 "leave --name out: the machine may have another name than its node"
             }

@@ -530,7 +530,9 @@ impl NodeError {
             MemberError::Unreachable { .. } | MemberError::Unknown(..) => {
                 Fault::Unreachable.as_code()
             }
-            MemberError::Protocol { .. } => Fault::NotPrism.as_code(),
+            MemberError::Protocol { .. } | MemberError::OtherProtocol { .. } => {
+                Fault::NotPrism.as_code()
+            }
             MemberError::NotTrusted { .. } | MemberError::KeptOut { .. } => {
                 Reason::Unauthenticated.as_code()
             }

@@ -46,6 +46,10 @@ fn from_anywhere(name: &str, value: String) -> String {
         return value;
     }
     let whole = value.split(':').map(|part| {
+        // Bash reads it so in its PATH.
+        if let Some((rest, home)) = part.strip_prefix("~/").zip(std::env::home_dir()) {
+            return home.join(rest).display().to_string();
+        }
         let is_relative = !part.is_empty() && !part.starts_with(['/', '~']);
         let whole = std::path::absolute(part).ok().filter(|_| is_relative);
         whole.map_or(part.to_owned(), |path| path.display().to_string())

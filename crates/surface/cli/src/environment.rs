@@ -135,6 +135,9 @@ fn note_missing_of(
     {
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
+    if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
+        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+    }
     if is_plain {
         return;
     }
@@ -142,7 +145,7 @@ fn note_missing_of(
         out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
     }
     if said(NO_NETWORK) {
-        out.note("a task has no network but a loopback of its own: send along what it needs, or run it with `isolation: none`");
+        out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
     }
     if spec.image != ImageRef::Host {
         return;
@@ -202,7 +205,9 @@ fn unseen(message: &str) -> Option<&str> {
     words.find(|word| {
         let path = Path::new(word);
         let inside = ["/usr", "/work", "/proc", "/dev"];
-        path.components().count() > 2
+        // Sandboxes have folders of these names, though not what the machine has in them.
+        let same_name = ["/", "/bin", "/etc", "/lib", "/sbin", "/sys", "/tmp"];
+        !same_name.iter().any(|known| path == Path::new(known))
             && path.is_absolute()
             && !inside.iter().any(|known| path.starts_with(known))
             && path.exists()
@@ -215,7 +220,7 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     {
         return Some(format!(
             "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {path}:{path} \
-             (`volumes` in a job file), or run the job with `isolation: none`; a server allows both with --allow-plain"
+             (`volumes` in a job file), or run the job with --isolation none (`isolation: none`); a server allows both with --allow-plain"
         ));
     }
     if let Some(program) = not_found(message)

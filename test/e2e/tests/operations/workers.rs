@@ -71,3 +71,13 @@ fn a_cluster_that_is_begun_beside_the_data_of_a_worker_is_warned_of() {
 prismd --bootstrap --api=127.0.0.1:0 --data-dir=w1/server 2> new.log &
 soon grep 'is of a worker of another' new.log"#);
 }
+
+#[test]
+fn a_worker_that_is_sent_to_the_api_is_told_so() {
+    run(
+        r#"start s1 --bootstrap --serf="$(address)" --api=0.0.0.0:0; on s1 server join-token > token
+api=$(grep -o -m 1 'https://[0-9.:]*' s1.out | head -n 1)
+fails 'the port of the API' prismd --role=worker --data-dir=w --token-file=token --join="${api#https://}"
+fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --join="$api""#,
+    );
+}

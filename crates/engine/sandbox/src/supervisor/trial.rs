@@ -52,7 +52,11 @@ impl Supervisor {
         let [memory, disk] = ["memory", "disk"].map(|on| self.try_sandbox(on == "disk"));
         let parts = probe::all(parts, groups);
         let works = memory.is_ok();
-        let mut all = vec![capability("sandbox", true, memory, &hints::no_sandbox())];
+        let lost = match &memory {
+            Err(why) if why.contains("not found") => hints::NO_TOOLS.to_owned(),
+            _ => hints::no_sandbox(),
+        };
+        let mut all = vec![capability("sandbox", true, memory, &lost)];
         if !works && hints::is_noexec(&self.home.dir) {
             all.push(no_programs(&self.home.dir));
         }

@@ -53,6 +53,9 @@ pub struct WhatArgs {
     /// Root file system of the command
     #[arg(long)]
     image: Option<String>,
+    /// `none` runs plain processes, which see the machine and its network; a server allows that with --allow-plain
+    #[arg(long, value_parser = ["sandbox", "none"])]
+    isolation: Option<String>,
     /// Processor time of each task, such as 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
@@ -181,6 +184,7 @@ impl WhatArgs {
             ("--volume", "volumes", !self.volumes.is_empty()),
             ("--stdin", "files", self.stdin),
             ("--image", "image", self.image.is_some()),
+            ("--isolation", "isolation", self.isolation.is_some()),
             ("--cpu", "resources.cpu", self.cpu.is_some()),
             ("--memory", "resources.memory", self.memory.is_some()),
             ("--disk", "resources.disk", self.disk.is_some()),
@@ -214,6 +218,11 @@ impl WhatArgs {
         let volumes = Some(&self.volumes).filter(|v| !v.is_empty());
         put(&mut job, "volumes", volumes.map(|v| json!(v)));
         put(&mut job, "image", self.image.as_ref().map(|i| json!(i)));
+        put(
+            &mut job,
+            "isolation",
+            self.isolation.as_ref().map(|i| json!(i)),
+        );
         put(&mut job, "retries", self.retries.map(|r| json!(r)));
         put(&mut job, "concurrency", self.concurrency.map(|c| json!(c)));
         if !resources.is_empty() {

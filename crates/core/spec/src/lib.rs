@@ -48,8 +48,9 @@ pub use job::{
 };
 pub use lines::Lines;
 pub use output::{
-    Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_object,
-    last_object_for, last_with, nearest_metric, number, with_last_measured, with_metric,
+    Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_behind_text,
+    last_object, last_object_for, last_with, nearest_metric, number, with_last_measured,
+    with_metric,
 };
 pub use points::Point;
 pub use relimit::{NewLimits, REVISION_LABEL};

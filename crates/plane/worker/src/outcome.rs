@@ -54,6 +54,9 @@ pub(crate) fn collect(
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
+        if let Some(why) = beam::passed_over(&found.text, metric, &output(LOOKS[0])) {
+            add(&mut report.detail, &why);
+        }
     }
     if let Some(why) = metric.and_then(|metric| beam::cut_off(metric, &report, &last, dir)) {
         add(&mut report.detail, &why);

@@ -247,3 +247,11 @@ fn a_slip_in_a_variable_is_named_at_once() {
         "{said}"
     );
 }
+
+#[test]
+fn a_last_score_behind_a_label_is_not_passed_over_in_silence() {
+    let place = Place::new();
+    let file = written(&place, "say acc 1; printf 'Final: '; say acc 2", "");
+    let said = run(&place, &file, 3)["message"].to_string();
+    assert!(said.contains("Final: {"), "{said}");
+}

@@ -67,6 +67,20 @@ pub fn last_with(output: &[u8], field: &str) -> Option<String> {
     objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
 }
 
+/// The last line with a metric, if its object stands behind other text and so does not count; and the value there.
+pub fn last_behind_text(output: &[u8], metric: &str) -> Option<(String, String)> {
+    let output = String::from_utf8_lossy(output);
+    let name = metric.rsplit(['.', '/']).next()?;
+    let names = ['"', '\''].map(|quote| format!("{name}{quote}:"));
+    let mut lines = output.rsplit(['\n', '\r']).map(str::trim);
+    let line = lines.find(|line| names.iter().any(|name| line.contains(name)))?;
+    let at = line
+        .find('{')
+        .filter(|_| begins_object(line.as_bytes()).is_none())?;
+    let value = last_with(line[at..].as_bytes(), metric)?;
+    Some((line.chars().take(SHOWN).collect(), value))
+}
+
 /// Longest value that is taken over from an earlier object.
 const CARRIED_MAX: usize = 256;
 

@@ -70,7 +70,17 @@ impl JobSpec {
     pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, String> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
+        let names = |work: &SweepWork| {
+            work.runners
+                .iter()
+                .map(|r| r.name.clone())
+                .collect::<Vec<_>>()
+        };
         let same = [
+            (
+                "list of runners, which cannot change",
+                names(old) == names(new),
+            ),
             ("script or command", old.runners == new.runners),
             ("files", self.files == file.files),
             ("env", self.env == file.env),
@@ -255,7 +265,7 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let (listed, lists) = (given(&was), given(&is));
     let has_list = listed.iter().all(|point| lists.contains(point)) || keep == Keep::Others;
     if !same || !has_list || old.has_stages() && listed != lists {
-        return Err("the file has another search".to_owned());
+        return Err("the file has another search: one that learns goes on only from itself; as a new sweep it can begin with the best points so far in its `list`".to_owned());
     }
     if is.point_count() < was.point_count() - was.added {
         return Err(format!(

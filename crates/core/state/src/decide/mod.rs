@@ -6,6 +6,7 @@
 mod assign;
 mod best_of;
 mod clock;
+mod diverged;
 mod draft;
 mod drain;
 mod extend;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use prism_spec::Objective;
+use prism_spec::{Objective, SweepWork};
 use prism_types::{JobId, Reason, TaskState};
 use serde_json::Value;
 
+use super::diverged;
 use super::draft::Draft;
 use super::finish::DOUBT;
 use super::job_draft::JobDraft;
@@ -48,6 +49,9 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
         {
             chosen.value = Some(value);
         }
+        if diverged::repeats_points(sweep) {
+            diverged::keep(job, record);
+        }
         let result = Arc::clone(result);
         return note_best(
             job,
@@ -59,36 +63,51 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
             },
         );
     }
-    // One that was stopped before it came to print the objective has done nothing wrong.
-    let has_diverged = object.get(&objective.metric).is_some();
-    if has_diverged {
+    if object.get(&objective.metric).is_some() {
         job.leave_rungs(index);
     }
+    if diverged::repeats_points(sweep) {
+        diverged::withdraw(job, objective, index);
+    }
+    if let Some(message) = no_value(job, sweep, record, &object) {
+        job.record_mut().message.clone_from(&message);
+        d.event("sweep.no_metric", Subject::Job(id), None, message);
+    }
+}
+
+/// What is to be said of a beam that has completed without a value, if that is news.
+fn no_value(
+    job: &JobDraft<'_>,
+    sweep: &SweepWork,
+    record: &ResultRecord,
+    object: &Value,
+) -> Option<String> {
+    let (objective, index) = (sweep.objective.as_ref()?, record.index);
+    // NaN arrives as null. Anything else that is no number may be the true best, written in another way.
+    let has_diverged = object.get(&objective.metric).is_some_and(Value::is_null);
+    // One that was stopped before it came to print the objective has done nothing wrong.
     let was_stopped = job.beam(index).is_some_and(|beam| beam.stopped);
     let is_for_later = was_stopped && sweep.watched().is_some_and(|(m, _)| m != objective.metric);
     let has_best = job.sweep().is_some_and(|s| s.best.is_some());
     let said = &job.record().message;
     // Beside a best, one that has no such field at all may be the true best under another name.
     let is_news = !has_best || !(has_diverged || was_stopped);
-    if is_news && !is_for_later && (said.is_empty() || Some(said) == sweep.repeats().as_ref()) {
-        let detail = &record.report.detail;
-        let printed = match (&object, record.reason == Some(Reason::EarlyStopped)) {
-            _ if detail.contains(MISSING) => detail.clone(),
-            (Value::Null, true) => format!(
-                "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
-                objective.metric
-            ),
-            _ => printed(&object, &objective.metric),
-        };
-        let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
-        let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
-        let message = format!(
-            "{}beam {index}{runner} is over, but {printed}",
-            if has_best { DOUBT } else { NO_BEST }
-        );
-        job.record_mut().message.clone_from(&message);
-        d.event("sweep.no_metric", Subject::Job(id), None, message);
+    if !is_news || is_for_later || !said.is_empty() && Some(said) != sweep.repeats().as_ref() {
+        return None;
     }
+    let detail = &record.report.detail;
+    let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
+        _ if detail.contains(MISSING) => detail.clone(),
+        (Value::Null, true) => format!(
+            "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
+            objective.metric
+        ),
+        _ => printed(object, &objective.metric),
+    };
+    let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
+    let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
+    let lead = if has_best { DOUBT } else { NO_BEST };
+    Some(format!("{lead}beam {index}{runner} is over, but {printed}"))
 }
 
 fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
@@ -103,7 +122,7 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
     if better {
         if job.record().cancel.is_none() && job.record().message.starts_with(NO_BEST) {
             let message = &mut job.record_mut().message;
-            *message = match message.contains(PRINTED) || message.contains(MISSING) {
+            *message = match !message.contains(" is null, ") && message.contains(" is over, but ") {
                 true => message.replacen(NO_BEST, DOUBT, 1),
                 false => String::new(),
             };

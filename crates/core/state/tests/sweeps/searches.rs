@@ -424,3 +424,24 @@ fn a_beam_that_had_its_time_twice_is_named() {
     }
     assert!(w.job(job).record().message.contains("whole time again"));
 }
+
+#[test]
+fn a_point_that_diverges_in_a_longer_run_is_not_best_with_a_shorter_one() {
+    let mut w = World::new(1, 1);
+    let more = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}";
+    let job = w.submit(1, search(more));
+    for (index, loss) in [
+        (0, "1"),
+        (1, "2,\"n\":7"),
+        (2, "3"),
+        (3, "4"),
+        (4, "5"),
+        (5, "null"),
+    ] {
+        assert_eq!(w.place(job, 0, [index]), 1);
+        w.finish_with(job, 0, index, &format!("{{\"loss\":{loss}}}"));
+        w.check();
+    }
+    let best = w.job(job).sweep().unwrap().best().unwrap().clone();
+    assert_eq!((best.index, &*best.result), (1, r#"{"loss":2,"n":7}"#));
+}

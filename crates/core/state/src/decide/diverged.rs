@@ -1,0 +1,62 @@
+//! In Hyperband a point runs several times, each time for longer. One that then diverges cannot win with what it had before.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_spec::{Chosen, METRIC_LINE_MAX, Method, Objective, SweepWork};
+use prism_types::TaskState;
+use serde_json::json;
+
+use super::job_draft::JobDraft;
+use crate::sweep::compare;
+use crate::{Best, ResultRecord};
+
+/// Whether beams of a sweep go on with the points of others as they are.
+pub(super) fn repeats_points(sweep: &SweepWork) -> bool {
+    sweep
+        .plan()
+        .is_some_and(|plan| matches!(plan.method, Method::Hyperband(_)))
+}
+
+/// Keeps the result of a beam with a value at hand, as it may come to be best later. Of a long one that value alone.
+pub(super) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
+    let short = record.result.clone().filter(|r| r.len() <= METRIC_LINE_MAX);
+    job.beam_mut(record.index).line = short.unwrap_or_default();
+}
+
+/// Chooses the best anew where it is a shorter run of a beam that has just diverged.
+pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32) {
+    let stored = job.job.sweep().map(|sweep| sweep.beams());
+    let beams = stored.into_iter().flatten().chain(&job.beams);
+    let chosen: BTreeMap<u32, &Chosen> = beams
+        .filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)))
+        .collect();
+    let parent = |index: &u32| chosen.get(index)?.parent;
+    let shorter = |index: u32| std::iter::successors(parent(&index), parent);
+    let best = job.sweep().and_then(|sweep| sweep.best.as_ref());
+    if best.is_none_or(|best| shorter(index).all(|run| run != best.index)) {
+        return;
+    }
+    let is_over = |index: u32| {
+        job.cell(index)
+            .is_some_and(|cell| cell.state == TaskState::Completed)
+    };
+    let without = chosen
+        .iter()
+        .filter(|(index, beam)| beam.value.is_none() && is_over(**index));
+    let out: BTreeSet<u32> = without.flat_map(|(index, _)| shorter(*index)).collect();
+    let left = chosen.iter().filter(|(index, _)| !out.contains(index));
+    let next = left
+        .filter_map(|(index, beam)| Some((*index, beam.value?)))
+        .min_by(|a, b| compare(objective.direction, a.1, b.1));
+    let best = next.map(|(index, value)| {
+        let line = job.beam(index).map(|beam| beam.line.clone());
+        let alone = || json!({ &objective.metric: value }).to_string().into();
+        let result = line.filter(|line| !line.is_empty()).unwrap_or_else(alone);
+        Best {
+            index,
+            value,
+            result,
+        }
+    });
+    job.sweep_mut().best = best;
+}

@@ -97,6 +97,7 @@ verdict "a further capability takes no sandboxes away" \
 
 server=$(docker run -d --network none prism-checks:image)
 timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"
+verdict "among the processes of another container, work ends with this one" says 'ends with this container' --pid "container:$server" prism-checks:image
 verdict "a token may end with a line break" docker exec "$server" sh -c 'PRISM_TOKEN="$(cat /var/lib/prism/server/token)
 " prismctl info'
 verdict "a volume that another container uses is refused" says 'another container has it' --volumes-from "$server" prism-checks:image

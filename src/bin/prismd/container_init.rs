@@ -41,8 +41,14 @@ fn is_what_init_waits_for() -> bool {
 
 /// Comes back in the server's process; in the first one with the status to end with.
 pub(crate) fn stand_in_front() -> Option<ExitCode> {
+    // In a pod whose containers share their processes only the image can tell.
+    let is_named = std::env::var("PRISM_CONTAINER_MAIN")
+        .is_ok_and(|pid| pid == std::process::id().to_string());
     let is_first = std::process::id() == 1;
-    ENDS_ALL.store(is_first || is_what_init_waits_for(), Ordering::Relaxed);
+    ENDS_ALL.store(
+        is_first || is_named || is_what_init_waits_for(),
+        Ordering::Relaxed,
+    );
     if !is_first {
         return None;
     }

@@ -13,17 +13,8 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
         return default_data_dir(mode);
     };
     let data = whole(given)?;
-    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
-    if let Some((link, to)) = data
-        .ancestors()
-        .filter(leads_nowhere)
-        .find_map(|dir| Some((dir, dir.read_link().ok()?)))
-    {
-        return Err(format!(
-            "{} is a link to {}, which is not there: is its disk mounted?",
-            link.display(),
-            to.display()
-        ));
+    if let Some(why) = dead_link(&data) {
+        return Err(format!("{why}: is its disk mounted?"));
     }
     let has_data = |dir: &Path| dir.join("format").exists();
     let beneath = ["server", "worker"].map(|name| data.join(name));
@@ -37,9 +28,24 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
     }
 }
 
-/// What to say and to do where a start failed with this code because the data is another account's or another container's.
+/// The link on the way to a directory that leads nowhere.
+fn dead_link(data: &Path) -> Option<String> {
+    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
+    let mut missing = data.ancestors().filter(leads_nowhere);
+    let (link, to) = missing.find_map(|dir| Some((dir, dir.read_link().ok()?)))?;
+    Some(format!(
+        "{} is a link to {}, which is not there",
+        link.display(),
+        to.display()
+    ))
+}
+
+/// What to say and to do where a start failed with this code because the data is on a missing disk, or another account's or another container's.
 pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
-    let (why, next) = if code == Fault::DataDir.as_code() {
+    let dead_link = dead_link(data);
+    let (why, next) = if let Some(why) = &dead_link {
+        (why.as_str(), "mount its disk".to_owned())
+    } else if code == Fault::DataDir.as_code() {
         let whose = dirs::of_another(data)?;
         let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
         ("permission denied", next)

@@ -88,8 +88,12 @@ impl Args {
         let Some(Verb::Server(ServerVerb::Recover { yes })) = self.command else {
             return None;
         };
-        let given = self.data_dir.clone();
-        let data = data_dir(given, Mode::Bootstrap);
+        let of_file = match &self.config {
+            Some(path) => read_file(path).map(|file| file.data_dir),
+            None => Ok(prism_cli::dirs::of_settings()),
+        };
+        let data =
+            of_file.and_then(|named| data_dir(self.data_dir.clone().or(named), Mode::Bootstrap));
         Some(data.map(|data| (data, yes)))
     }
 

@@ -39,8 +39,7 @@ def packages():
     run(f"{own} prismctl run --local -- {command}")
     with open("none.yaml", "w", encoding="utf-8") as file:
         json.dump({"job": "none", "isolation": "none", "command": command}, file)
-    said = " ".join(run(f"{own} prismctl run --local none.yaml", status=1).split())
-    run(f"export {own}; prismctl run --local none.yaml {' '.join(re.findall('--env [^ ]+', said))}")
+    run(f"{own} prismctl run --local none.yaml")
 
 
 @check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
@@ -61,8 +60,8 @@ def network():
 @check("a task that is refused a thread is told of its limits", PLAIN)
 def threads():
     many = "import threading, time; [threading.Thread(target=time.sleep, args=[1]).start() for _ in range(64)]"
-    said = run(["prismctl", "run", "--local", "--", "python3", "-c", many], status=1)
-    assert "each thread counts 8 MiB" in " ".join(said.split()), said
+    said = run(f"ulimit -s 65536; prismctl run --local -- python3 -c '{many}'", status=1)
+    assert "each thread counts 64 MiB" in " ".join(said.split()), said
 
 
 @check("a task that misses a folder at the top is told how to get it", OPEN)

@@ -20,7 +20,7 @@ pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
 pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> Option<String> {
     match isolation {
         IsolationSpec::None if !node.allow_plain => {
-            return Some("does not allow plain processes".to_owned());
+            return Some("does not allow plain processes (prismd --allow-plain)".to_owned());
         }
         IsolationSpec::Sandbox if !node.facts.isolation => {
             return Some(

@@ -106,7 +106,7 @@ pub(crate) fn no_cgroups(why: &str) -> Capability {
         works: false,
         found: why.to_owned(),
         lost: format!(
-            "no limit on processor time or i/o; memory is limited per process (its private memory with 8 MiB for each thread, not what it shares, keeps in files in memory, pipes or \
+            "no limit on processor time or i/o; memory is limited per process (its private memory with a stack for each thread, mostly 8 MiB, not what it shares, keeps in files in memory, pipes or \
                sockets) and processes per user, instead of per run together; memory peaks are those of the largest process; {}",
             crate::hints::no_groups()
         ),

@@ -3,8 +3,10 @@
 
 use std::fs;
 use std::io::{self, PipeWriter, Read, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
+use prism_runtime::Capability;
 use prism_sys::process::{self, Fork, SingleThread};
 
 /// Most ids that are of use in a sandbox beside 0.
@@ -67,6 +69,33 @@ fn map(program: &str, pid: u32, own: u32, (first, count): (u32, u32)) -> bool {
 /// Maps what a sandbox needs to itself.
 fn map_all(file: &str, pid: u32) -> bool {
     fs::write(format!("/proc/{pid}/{file}"), format!("0 0 {}\n", MOST + 1)).is_ok()
+}
+
+/// What is lost where this supervisor has other further ids than the first one of its directory: files of sandboxes belong to those.
+pub fn changed(home: &Path) -> Option<Capability> {
+    let further = |file: &str| {
+        let map = fs::read_to_string(file).ok()?;
+        let mut numbers = map.lines().nth(1)?.split_whitespace().skip(1);
+        Some(numbers.next()?.to_owned())
+    };
+    let now = further("/proc/self/uid_map").zip(further("/proc/self/gid_map"));
+    let now =
+        now.map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
+    let file = home.join("ids");
+    let Ok(before) = fs::read_to_string(&file) else {
+        let _then_a_change_is_not_seen = fs::write(file, now?);
+        return None;
+    };
+    (now.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
+        name: "same-users".into(),
+        works: false,
+        found: "this account's further ids are not those of before".into(),
+        lost: format!(
+            "files of other users than root in earlier sandboxes and snapshots can be neither read nor removed: let its range begin at {before} again, or if none is needed, remove {}",
+            file.display()
+        ),
+        required: false,
+    })
 }
 
 /// Whether an account was given further ids, whoever could not use them.

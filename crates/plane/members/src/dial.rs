@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use prism_identity::{
     IdentityError, Issued, Issuer, JoinToken, Key, NotTrusted, Peer, Pin, Role, Root, Trust,
@@ -118,6 +119,12 @@ pub(crate) async fn ask<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
         // Said by whoever has shown its own certificate before.
         Err(why) if is_alert(&why, AlertDescription::CertificateRevoked) => {
             Err(MemberError::KeptOut { address })
+        }
+        Err(why) if is_alert(&why, AlertDescription::CertificateExpired) => {
+            let why = io::Error::other(
+                "it takes this node's certificate for expired or not valid yet: do the two clocks differ?",
+            );
+            Err(MemberError::Unreachable { address, why })
         }
         Err(why) if why.kind() == io::ErrorKind::InvalidData => Err(MemberError::Protocol {
             address,
@@ -302,8 +309,21 @@ fn vaulted(
 }
 
 fn mutual(me: &Membership, trust: Arc<Trust>) -> Result<ClientConfig, IdentityError> {
-    let noted = Arc::new(|why: &NotTrusted| tracing::warn!(%why, "a server is not to be trusted"));
-    connect(trust, &[Role::Server], (&me.key, &me.chain), noted)
+    connect(
+        trust,
+        &[Role::Server],
+        (&me.key, &me.chain),
+        Arc::new(note_mistrust),
+    )
+}
+
+/// At most once in a while: a leader dials many times a second.
+fn note_mistrust(why: &NotTrusted) {
+    static SAID: AtomicI64 = AtomicI64::new(0);
+    let period = crate::unix_now() / 10;
+    if SAID.swap(period, Ordering::Relaxed) != period {
+        tracing::warn!(%why, "a server is not to be trusted");
+    }
 }
 
 /// Comes for a session.

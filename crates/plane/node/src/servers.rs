@@ -1,8 +1,9 @@
 //! Makes the configuration of the store what the members say, one step at a time, while this server leads: new servers learn first and
 //! vote when they have caught up, those that were removed go, and those that moved are found where they are.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prism_control::{Control, Seat, Seats};
 use prism_raft::{RaftStore, Server};
@@ -20,6 +21,9 @@ const CAUGHT_UP: u64 = 64;
 
 /// A server that was heard of so lately may vote.
 const HEARD: Duration = Duration::from_secs(2);
+
+/// A server that has joined is there so much later.
+const STARTED: Duration = Duration::from_secs(5);
 
 /// The servers of the configuration, as this one sees them while it leads.
 pub(crate) fn replicas(store: &RaftStore) -> Vec<Replica> {
@@ -59,6 +63,19 @@ async fn take(store: &RaftStore, control: &Control, me: u64) {
     }
 }
 
+/// Says once of each new server that it is not reached, after it has had time to start. `away` has since when, until that is said.
+fn note_unreached(store: &RaftStore, away: &mut BTreeMap<u64, Option<Instant>>) {
+    let mut new = replicas(store);
+    new.retain(|server| !server.voter && !server.is_there);
+    away.retain(|number, _| new.iter().any(|server| server.number == *number));
+    for server in new {
+        let since = away.entry(server.number).or_insert(Some(Instant::now()));
+        if since.take_if(|since| since.elapsed() > STARTED).is_some() {
+            tracing::warn!(address = %server.address, "a new server is not reached, and does not vote: see that it runs, that no firewall is in the way, and that this is its address (--advertise)");
+        }
+    }
+}
+
 /// Where the other servers are, as far as this one knows.
 pub(crate) fn others<'a>(store: &RaftStore, told: impl Iterator<Item = &'a String>) -> Vec<String> {
     let me = store.number();
@@ -78,6 +95,7 @@ pub(crate) async fn tend(
     me: u64,
     stop: CancellationToken,
 ) {
+    let mut away = BTreeMap::new();
     loop {
         let seat = seats.look();
         let look = async {
@@ -90,6 +108,7 @@ pub(crate) async fn tend(
                         tracing::warn!(%why, "where this server is was not noted yet");
                     }
                     take(&store, control, me).await;
+                    note_unreached(&store, &mut away);
                     // Woken at once when somebody joins, and now and then for those that catch up.
                     let _either = tokio::time::timeout(LOOK, admission.changed()).await;
                 }

@@ -6,16 +6,53 @@ use std::io;
 use std::path::Path;
 
 use prism_control::ControlError;
+use prism_members::Membership;
 use prism_state::State;
 
+use crate::NodeConfig;
 use crate::error::NodeError;
 
 /// Where it goes, in the data directory.
 const ASIDE: &str = "before-joining";
 /// What is that cluster's. The store is last: as long as it is there, the next start does this again.
-const PARTS: [&str; 3] = ["token", "node.json", "store"];
+const PARTS: [&str; 4] = ["identity.json", "token", "node.json", "store"];
 /// The number of a server that has always been alone.
 const ALONE: u64 = 1;
+
+/// Who this server is, unless it has the join token of another cluster and its own was never used: as when a first server was installed
+/// anew, and started once as it always had been.
+pub(crate) async fn unless_left(
+    config: &NodeConfig,
+    kept: Option<Membership>,
+) -> Result<Option<Membership>, NodeError> {
+    let token = config.join.as_ref().and_then(|join| join.token);
+    let Some((me, token)) = kept.as_ref().zip(token) else {
+        return Ok(kept);
+    };
+    let pins = prism_identity::pins_in(&me.roots).map_err(|e| NodeError::Member(e.into()))?;
+    if pins.contains(&token.pin) || me.number() != ALONE || config.etcd.is_some() {
+        return Ok(kept);
+    }
+    let _lock = crate::joining::lock(&config.data_dir)?;
+    if state(&config.data_dir)
+        .await
+        .is_ok_and(|state| !is_used(&state))
+    {
+        return put_aside(&config.data_dir).await.map(|()| None);
+    }
+    tracing::warn!(
+        "the join token is of another cluster, or of an earlier root, and is not used: this server goes on with the cluster that it has; to join another, start it with an empty directory"
+    );
+    Ok(kept)
+}
+
+fn is_used(state: &State) -> bool {
+    state.jobs().next().is_some()
+        || state.sandboxes().next().is_some()
+        || state.tokens().count() > 1
+        || state.nodes().count() > 1
+        || state.servers().count() > 1
+}
 
 /// Makes room for the state of another cluster.
 ///
@@ -23,12 +60,8 @@ const ALONE: u64 = 1;
 /// When it was used, or cannot be read or moved.
 pub(crate) async fn put_aside(data: &Path) -> Result<(), NodeError> {
     let state = state(data).await?;
-    let is_used = state.jobs().next().is_some()
-        || state.sandboxes().next().is_some()
-        || state.tokens().count() > 1
-        || state.nodes().count() > 1;
     let aside = data.join(ASIDE);
-    if is_used || aside.join("store").exists() {
+    if is_used(&state) || aside.join("store").exists() {
         return Err(NodeError::OwnCluster(data.display().to_string()));
     }
     let moved = || -> io::Result<()> {

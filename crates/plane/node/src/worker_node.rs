@@ -23,6 +23,7 @@ use crate::error::NodeError;
 use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock};
 use crate::node::{STOP_WAIT, Vital, open_worker};
+use crate::remembered::Remembered;
 use crate::worker_dialer::{Dialer, is_out};
 use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, started_as, strict};
@@ -170,7 +171,9 @@ async fn known_root(
         }
         return Ok(me);
     }
-    match enter(data, joining, own, &me.key, None).await {
+    let mut joining = joining.clone();
+    joining.servers.extend(Remembered::load(data).servers);
+    match enter(data, &joining, own, &me.key, None).await {
         Ok(joined) => Ok(joined),
         Err(why) => {
             tracing::warn!(%why, "the join token is of another root, and is of no use; going on without it");

@@ -1,4 +1,4 @@
-//! The environment of a task that is a plain process of whoever started this node, because no sandbox can be made: programs and their
+//! The environment of a task that is a plain process of whoever started this node: programs and their
 //! libraries are found where they are for that person, unless the job says where.
 
 use std::path::Path;
@@ -7,27 +7,36 @@ use prism_spec::TASK_PATH;
 
 /// Variables that say who this is, where programs and libraries are, and how the network is reached.
 const PASSED_ON: &[&str] = &[
+    "ALL_PROXY",
     "CLASSPATH",
     "CONDA_PREFIX",
+    "CURL_CA_BUNDLE",
     "GEM_HOME",
     "GEM_PATH",
+    "GIT_SSL_CAINFO",
+    "GOROOT",
     "HTTPS_PROXY",
     "HTTP_PROXY",
     "JAVA_HOME",
     "JULIA_DEPOT_PATH",
     "LD_LIBRARY_PATH",
     "LOGNAME",
+    "NODE_EXTRA_CA_CERTS",
     "NODE_PATH",
     "NO_PROXY",
     "PERL5LIB",
+    "PIP_CERT",
+    "PIP_INDEX_URL",
     "PYTHONPATH",
     "REQUESTS_CA_BUNDLE",
     "R_LIBS",
     "R_LIBS_USER",
+    "SSL_CERT_DIR",
     "SSL_CERT_FILE",
     "TZ",
     "USER",
     "VIRTUAL_ENV",
+    "all_proxy",
     "http_proxy",
     "https_proxy",
     "no_proxy",
@@ -35,6 +44,7 @@ const PASSED_ON: &[&str] = &[
 
 /// The same for what is looked for beneath the home unless said: a task has a home of its own.
 const IN_HOME: &[(&str, &str)] = &[
+    ("GIT_CONFIG_GLOBAL", ".gitconfig"),
     ("PYENV_ROOT", ".pyenv"),
     ("PYTHONUSERBASE", ".local"),
     ("RUSTUP_HOME", ".rustup"),
@@ -69,7 +79,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
     }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);
-        path.is_dir().then(|| path.display().to_string())
+        path.exists().then(|| path.display().to_string())
     };
     let said = PASSED_ON.iter().map(|name| (*name, own(name)));
     let defaults = IN_HOME

@@ -33,6 +33,8 @@ pub struct Config {
     pub allow_plain: bool,
     /// Which tasks may run as plain processes though they ask for a sandbox, where none can be made for them.
     pub plain_instead: PlainInstead,
+    /// Whether all work here is that of whoever started it, so that plain tasks find programs as that person does.
+    pub is_callers: bool,
     /// Whether tasks that ask for no disk have their files on it too. The worker finds out by itself: nothing would count them in memory,
     /// and where that space is full a program may go on without what it could not write.
     pub files_on_disk: bool,
@@ -69,6 +71,7 @@ impl Config {
             capacity: None,
             allow_plain: false,
             plain_instead: PlainInstead::None,
+            is_callers: false,
             files_on_disk: false,
             sandboxes_in_memory: false,
             pressure_memory: 0.8,

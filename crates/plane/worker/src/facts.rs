@@ -117,7 +117,8 @@ fn of_container() -> Option<(u64, u64)> {
     let groups = own_groups();
     let limited = groups
         .iter()
-        .filter_map(|dir| of(dir, "memory.max", "memory.current"));
+        .flat_map(|dir| ["memory.max", "memory.high"].map(|limit| of(dir, limit, "memory.current")))
+        .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
         of(Path::new("/sys/fs/cgroup/memory"), limit, used)

@@ -173,8 +173,9 @@ pub fn of_another(dir: &Path) -> Option<String> {
         ),
     };
     Some(format!(
-        "{} belongs to uid {uid}, and this is uid {own}: run as that account, or hand the data over as root: chown -R {own} {}",
+        "{} belongs to uid {uid}, and this is uid {own}: run as that account, or hand the data over as root: chown -R {own}:{} {}, by which files in sandboxes lose their owners",
         path.display(),
+        rustix::process::getegid().as_raw(),
         nearest.display()
     ))
 }

@@ -108,8 +108,9 @@ fn note_missing_of(
     }
     if said(NO_THREAD) {
         out.note(&format!(
-            "a task has {} processes and threads (`pids`), and without control groups each thread counts 8 MiB of its {} of memory (--memory)",
+            "a task has {} processes and threads (`pids`), and without control groups each thread counts {} (ulimit -s) of its {} of memory (--memory)",
             spec.pids,
+            human::size(rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(8 << 20)),
             human::size(spec.resources.memory.0)
         ));
     }
@@ -135,12 +136,29 @@ fn note_missing_of(
     {
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
+    if said(&["dubious ownership"]) {
+        out.note("a task has a home of its own, without your settings of git: write git -c safe.directory='*' …");
+    }
+    let own = message
+        .and_then(not_found)
+        .and_then(|name| of_shell(name, &std::env::var_os("PATH")?));
+    if let Some(program) = own.filter(|_| spec.isolation == IsolationSpec::None) {
+        out.note(&format!(
+            "on a server a task has not the PATH of your shell: write {}, or --env PATH",
+            program.display()
+        ));
+    }
     if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
         out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
     }
-    if is_plain {
-        return;
+    if !is_plain {
+        note_of_sandbox(spec, message, out);
     }
+}
+
+/// What only a sandbox lacks.
+fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
+    let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
         out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
     }

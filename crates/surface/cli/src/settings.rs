@@ -245,6 +245,13 @@ fn node_of_machine() -> Option<String> {
     if data.join("worker/node.json").exists() {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
+    let own = crate::dirs::of_settings().unwrap_or_else(|| data.join("server"));
+    if prism_node::is_running(&own) && std::fs::File::open(own.join("token")).is_ok() {
+        return Some(format!(
+            "a server runs from {}, and writes its context anew when it is restarted, which ends no work",
+            own.display()
+        ));
+    }
     let owner = std::fs::metadata(data.join("server")).ok()?.uid();
     (owner != rustix::process::geteuid().as_raw())
         .then(|| format!("the server here is that of uid {owner}: run the command as that account"))

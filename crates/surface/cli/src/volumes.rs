@@ -7,7 +7,7 @@ use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec};
 /// Makes their paths absolute; those in a file begin at its `directory`.
 ///
 /// # Errors
-/// When there is nothing at one.
+/// When there is nothing at a relative one.
 pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
     let volumes = submission.spec.volumes.iter_mut().enumerate();
     volumes.into_iter().try_for_each(|(n, volume)| {
@@ -23,12 +23,27 @@ fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
         _ => PathBuf::from(&volume.path),
     };
     let real = directory.join(path).canonicalize();
+    // It may be one that only the nodes have.
+    if real.is_err() && volume.path.starts_with('/') {
+        return Ok(volume.path.clone());
+    }
     let real = real.map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound => format!("{e}; a folder for results has to be made first"),
         _ => e.to_string(),
     })?;
     let text = real.into_os_string().into_string();
     text.map_err(|name| format!("the name {} is not UTF-8", name.display()))
+}
+
+/// Refuses volumes that this machine lacks, for a job that is to run on it.
+///
+/// # Errors
+/// The first that is missing.
+pub fn are_here(spec: &JobSpec) -> Result<(), String> {
+    spec.volumes.iter().enumerate().try_for_each(|(n, volume)| {
+        let found = std::fs::metadata(&volume.path).map(drop);
+        found.map_err(|why| format!("volumes[{n}]: {}: {why}", volume.path))
+    })
 }
 
 /// Whether a job shows its tasks the folder that a file lies in.

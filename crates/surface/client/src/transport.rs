@@ -308,26 +308,25 @@ impl Client {
         let mut pause = Duration::from_millis(20);
         // Why it is not known what became of an earlier try: then no later one says that nothing was done.
         let mut open: Option<String> = None;
+        // What the last try was told, which says more than that the time ran out during the next.
+        let mut refused: Option<ClientError> = None;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let tried = tokio::time::timeout(left, self.tried(&call)).await;
             let (error, again) = match tried {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(ended)) => ended,
-                Err(_) => (
-                    self.lost(call.key.clone(), "time ran out".to_owned()),
-                    false,
-                ),
+                Err(_) => (self.out_of_time(&call, refused.take()), false),
             };
             let unknown = call.key.is_some() && error.outcome() == Outcome::Unknown;
             let error = match &open {
                 Some(why) => self.after_unknown(error, &call, why),
                 None => error,
             };
-            // Before a last try that could use up the time with connecting.
+            // Before a last try that could use up the time with connecting, or with waiting for a leader.
             if again
-                && matches!(error, ClientError::Unreachable { .. })
-                && Instant::now() + pause + CONNECT_MAX >= deadline
+                && !matches!(error, ClientError::Api { status: 429, .. })
+                && Instant::now() + pause + 2 * CONNECT_MAX >= deadline
                 && let Some((more, tell)) = outage.take()
             {
                 tell(self.address());
@@ -342,9 +341,20 @@ impl Client {
                     other => other.to_string(),
                 });
             }
+            refused = Some(error).filter(|e| matches!(e, ClientError::Api { .. }));
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    /// A try was cut off. Of a change it is not known what became of it, whatever was said before.
+    fn out_of_time(&self, call: &Call, refused: Option<ClientError>) -> ClientError {
+        let why = match refused {
+            Some(refusal) if call.method == Method::GET => return refusal,
+            Some(refusal) => format!("time ran out; before it said: {refusal}"),
+            None => "time ran out".to_owned(),
+        };
+        self.lost(call.key.clone(), why)
     }
 
     /// One try: an answer that is a success, or what it was instead and whether to try again.

@@ -96,3 +96,25 @@ boot s3 --join="$(door s1)" --token-file=s3.token; ends 1 wait "${pid[s3]}"
 eval "$(sed -n 's/.*to give that one up: //p' s3.log)"
 servers s1 s3"#);
 }
+
+#[test]
+fn a_server_that_began_a_cluster_by_mistake_joins_with_a_token() {
+    run(r#"first; serve s2 --bootstrap --name=s2 --serf="$(address)"; halt s2; servers s1 s2"#);
+}
+
+#[test]
+fn a_new_server_that_is_not_reached_is_named_with_its_address() {
+    run(
+        r#"first; on s1 server join-token --role server > token; wrong=$(address)
+boot s2 --api=127.0.0.1:0 --name=s2 --join="$(door s1)" --token-file=token --serf="$(address)" --advertise="$wrong"
+soon grep "is not reached.*$wrong" s1.log; says "not reach s2 at $wrong" bash -c "XDG_CONFIG_HOME=$PWD/s1 prismctl peer ls 2>&1""#,
+    );
+}
+
+#[test]
+fn without_a_leader_a_read_says_so_when_its_time_runs_out() {
+    run(
+        r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls; crash s2
+soon fails 'no server leads' on s1 job ls"#,
+    );
+}

@@ -81,3 +81,22 @@ fails 'the port of the API' prismd --role=worker --data-dir=w --token-file=token
 fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --join="$api""#,
     );
 }
+
+#[test]
+fn a_worker_that_missed_a_change_of_the_root_comes_back_with_a_token_alone_and_keeps_its_labels() {
+    run(r#"first; worker s1 w1 --labels gpu=yes; halt w1
+on s1 ca rotate; soon on s1 ca rotate --finish
+on s1 server join-token > new.token; says . on s1 server join-token --ls
+start w1 --token-file=new.token; soon says 'connected' tail -n 3 w1.log; says gpu=yes on s1 node info w1"#);
+}
+
+#[test]
+fn a_volume_that_only_a_worker_has_is_passed_on() {
+    crate::as_root(
+        r#"first; on s1 node cordon s1; on s1 server join-token > token; mkdir there; echo found > there/file
+echo 'mount -t tmpfs none "$PWD/mnt"; mkdir mnt/data; mount --bind there mnt/data; exec "$@"' > own; mkdir mnt
+limited="unshare -m sh own" start w1 --role=worker --name=w1 --allow-plain --join="$(door s1)" --token-file=token
+says found on s1 run --volume "$PWD/mnt/data:data:ro" -- cat data/file
+fails 'No such file' prismctl run --local --volume "$PWD/mnt/data" -- true"#,
+    );
+}

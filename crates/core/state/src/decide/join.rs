@@ -221,12 +221,14 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
         uses: token.uses - 1,
         ..token.clone()
     }));
+    let mut labels = known.map(|known| known.labels.clone()).unwrap_or_default();
+    labels.extend(token.labels.clone());
     d.changes.push(Change::Member(MemberRecord {
         id: join.node,
         role: join.role,
         name: join.name.clone(),
         key: join.key,
-        labels: token.labels.clone(),
+        labels,
         token: Some(token.id),
         joined: d.now,
     }));

@@ -67,6 +67,9 @@ impl Supervisor {
             let given = self.user.is_some_and(|(uid, _)| subids::were_given(uid));
             all.push(without_users(given));
         }
+        if works && self.user.is_some() {
+            all.extend(subids::changed(&self.home.dir));
+        }
         if works && self.template.shares_proc {
             all.push(shared_proc());
         }

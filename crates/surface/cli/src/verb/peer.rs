@@ -49,6 +49,13 @@ pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
     match command {
         PeerCommand::Ls(list) => {
             let ask = list.narrow(Ask::new(Op::PeerList));
+            let is_first = std::cell::Cell::new(true);
+            let listing = |items: &[Value]| {
+                if is_first.replace(false) {
+                    note_unreached(&typed_all(items)?, out);
+                }
+                listing(items)
+            };
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         PeerCommand::Rm { peer } => {
@@ -58,6 +65,16 @@ pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
         PeerCommand::Key(command) => return super::peer_key::run(command, server, out).await,
     }
     Ok(Exit::Ok)
+}
+
+/// New servers that the leader has never heard.
+fn note_unreached(peers: &[PeerView], out: &Out) {
+    let is_unheard = |p: &&PeerView| !p.leader && !p.voter && p.heard_ms.is_none();
+    for peer in peers.iter().filter(is_unheard) {
+        if let Some(name) = &peer.name {
+            out.note(&format!("the leader does not reach {name} at {} so far; if it runs, see its --advertise and the firewall", peer.address));
+        }
+    }
 }
 
 fn round_trip(us: u64) -> String {

@@ -34,6 +34,9 @@ pub enum ServerCommand {
     Recover(RecoverArgs),
 }
 
+/// The flags that are for a new join token.
+const OF_NEW: [&str; 6] = ["uses", "role", "expires_in", "name", "labels", "from"];
+
 /// Flags of `join-token`.
 #[derive(Args, Debug)]
 pub struct JoinTokenArgs {
@@ -56,10 +59,10 @@ pub struct JoinTokenArgs {
     #[arg(long, value_name = "RANGE")]
     from: Vec<String>,
     /// List the join tokens instead, without their secrets
-    #[arg(long, exclusive = true)]
+    #[arg(long, conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
     ls: bool,
     /// Revoke the join token of this whole id instead
-    #[arg(long, value_name = "ID", exclusive = true)]
+    #[arg(long, value_name = "ID", conflicts_with_all = OF_NEW)]
     revoke: Option<String>,
 }
 

@@ -32,6 +32,8 @@ pub async fn start(
     job: Option<&JobSpec>,
     out: &Out,
 ) -> Result<Node, Failure> {
+    job.map_or(Ok(()), crate::volumes::are_here)
+        .map_err(Failure::file)?;
     out.detail(&format!(
         "starting a node in this process; its data is in {}",
         data.display()

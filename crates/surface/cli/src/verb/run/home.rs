@@ -212,7 +212,7 @@ impl Home {
                 .parse::<u32>()
                 .map_or(String::new(), |p| format!(" (pid {p})"));
             let place = match prism_sandbox::in_container() {
-                true => " in this container or another with the same volume",
+                true => " here, or in another container with the same volume",
                 false => "",
             };
             let text = format!("this file is already running{pid}{place}; nothing was started");

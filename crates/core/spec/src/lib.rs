@@ -48,7 +48,7 @@ pub use job::{
 };
 pub use lines::Lines;
 pub use output::{
-    Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_behind_text,
+    Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_beside_text,
     last_object, last_object_for, last_with, nearest_metric, number, with_last_measured,
     with_metric,
 };

@@ -37,6 +37,9 @@ pub(crate) fn clean(path: &str) -> Result<String, String> {
             part => parts.push(part),
         }
     }
+    if parts.is_empty() && !path.is_empty() {
+        return bad("is the spec's own folder, of which the files and folders are named each");
+    }
     if parts.is_empty() || path.ends_with("/.") {
         return bad("names a directory");
     }

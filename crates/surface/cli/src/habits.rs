@@ -1,6 +1,8 @@
 //! What a job expects of `xargs`, Slurm, HyperQueue or W&B and does not get here. It would complete with a wrong result, so this is said first.
 
-use prism_spec::{JobSpec, Submission, SweepWork, Work};
+mod sweep;
+
+use prism_spec::{Submission, Work};
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
@@ -25,7 +27,7 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return spec
             .sweep()
-            .map(|sweep| of_sweep(spec, sweep))
+            .map(|sweep| sweep::doubts(submission, sweep))
             .unwrap_or_default();
     };
     let line = command.join(" ");
@@ -51,46 +53,4 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
         }
     }
     doubts
-}
-
-/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults. And a pipe that hides a crash.
-fn of_sweep(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
-    let words = sweep.runners.iter().flat_map(|runner| &runner.command);
-    let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
-    let goes_on = |c: char| c.is_alphanumeric() || c == '_';
-    let is_used = |name: &str| {
-        line.contains(&format!("${{{name}}}"))
-            || line
-                .split(&format!("${name}"))
-                .skip(1)
-                .any(|rest| !rest.starts_with(goes_on))
-    };
-    let is_set = |name: &str| {
-        spec.env.contains_key(name)
-            || line.contains(&format!("{name}={{{name}}}"))
-            || line.contains(&format!("{name}=$PRISM_"))
-    };
-    let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
-    let unset = names.filter(|name| is_used(name) && !is_set(name));
-    let unset = unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $"));
-    let hides_failure = line.contains(" | ") && !line.contains("pipefail");
-    let pipe = hides_failure.then(|| "a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
-    unset.chain(pipe).chain(slips(spec, sweep)).collect()
-}
-
-/// Names in braces in variables that are nearly those of parameters. Others may be of a format of the program's own.
-fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
-    let parameters = sweep.parameters();
-    let slip = |variable: &str, name: &str| {
-        let near = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
-        (near != name).then(|| format!("{{{name}}} in the variable {variable} is no parameter, and stays as it is; did you mean {{{near}}}?"))
-    };
-    let each = spec.env.iter().flat_map(|(variable, text)| {
-        let names = text
-            .split('{')
-            .skip(1)
-            .filter_map(|rest| rest.split_once('}'));
-        names.filter_map(move |(name, _)| slip(variable, name))
-    });
-    each.collect()
 }

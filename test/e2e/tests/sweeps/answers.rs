@@ -255,3 +255,22 @@ fn a_last_score_behind_a_label_is_not_passed_over_in_silence() {
     let said = run(&place, &file, 3)["message"].to_string();
     assert!(said.contains("Final: {"), "{said}");
 }
+
+#[test]
+fn parameters_that_do_not_reach_the_script_are_named_before_and_after() {
+    let place = Place::new();
+    let file = written(
+        &place,
+        "",
+        "space: {lr: [1, 2], batch: [8]}\nearly_stop: {halving: {rounds: 1}}",
+    );
+    place.write("beam.sh", r#"echo '{"acc": 1}'"#);
+    let said = place.ctl(&["run", &file]).expect(0).stderr;
+    for part in [
+        "does not seem to get lr, batch",
+        "once an epoch",
+        "all beams have the same acc",
+    ] {
+        assert!(said.contains(part), "{said}");
+    }
+}

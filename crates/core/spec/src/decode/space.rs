@@ -244,6 +244,9 @@ fn bounds(c: &Cursor<'_>, lowest: f64) -> Result<(f64, f64), SpecError> {
     let [low, high] = items.as_slice() else {
         return Err(c.error("expected [low, high]"));
     };
+    if lowest > 0.0 && low.number(-1e300, 1e300)? < 0.0 {
+        return Err(low.error("expected a number above 0: the values themselves, such as 1e-5, and not their exponents"));
+    }
     let (low, high) = (low.number(lowest, 1e300)?, high.number(lowest, 1e300)?);
     if low < high {
         Ok((low, high))

@@ -67,17 +67,20 @@ pub fn last_with(output: &[u8], field: &str) -> Option<String> {
     objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
 }
 
-/// The last line with a metric, if its object stands behind other text and so does not count; and the value there.
-pub fn last_behind_text(output: &[u8], metric: &str) -> Option<(String, String)> {
+/// The last line with a metric, if its object stands beside other text and so does not count; and the value there.
+pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)> {
     let output = String::from_utf8_lossy(output);
     let name = metric.rsplit(['.', '/']).next()?;
     let names = ['"', '\''].map(|quote| format!("{name}{quote}:"));
-    let mut lines = output.rsplit(['\n', '\r']).map(str::trim);
+    let mut lines = output.rsplit(['\n', '\r']).map(str::trim_end);
     let line = lines.find(|line| names.iter().any(|name| line.contains(name)))?;
-    let at = line
-        .find('{')
-        .filter(|_| begins_object(line.as_bytes()).is_none())?;
-    let value = last_with(line[at..].as_bytes(), metric)?;
+    let is_own_line = begins_object(line.as_bytes()).is_some() && line.ends_with('}');
+    // One that is indented is a part of an object on several lines.
+    if is_own_line || line.starts_with([' ', '\t']) {
+        return None;
+    }
+    let found = object::read(line.get(line.find('{')?..=line.rfind('}')?)?).ok()?;
+    let value = last_with(found.text.as_bytes(), metric)?;
     Some((line.chars().take(SHOWN).collect(), value))
 }
 
@@ -381,6 +384,21 @@ mod tests {
                 matches!(&found, Last::Object(o) if o.text == format!("{{\"loss\":{value}}}")),
                 "{end}: {found:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_last_object_beside_other_text_is_known_and_a_part_of_one_is_not() {
+        let value = |output: &str| Some(last_beside_text(output.as_bytes(), "acc")?.1);
+        for beside in ["Final: {'acc': 2}\n", "{\"acc\": 2} (best)\nbye\n"] {
+            assert_eq!(value(beside).as_deref(), Some("2"));
+        }
+        for own in [
+            "x {'acc': 2}\n{'acc': 3}\n",
+            "{\n \"test\": {\"acc\": 2}\n}\n",
+            "} 'acc': {",
+        ] {
+            assert_eq!(value(own), None);
         }
     }
 

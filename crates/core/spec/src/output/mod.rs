@@ -6,7 +6,7 @@ mod object;
 
 use serde_json::Value;
 
-pub use find::{Last, last_behind_text, last_object, last_object_for, last_with, with_metric};
+pub use find::{Last, last_beside_text, last_object, last_object_for, last_with, with_metric};
 pub use metrics::{MetricPoint, MetricScanner, with_last_measured};
 pub use object::Object;
 

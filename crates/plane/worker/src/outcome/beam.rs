@@ -99,9 +99,9 @@ pub(super) fn cut_off(metric: &str, report: &RunReport, last: &Last, dir: &Path)
     ))
 }
 
-/// Says so where a later line has another value than the result, behind a label: it may be the final score, or a baseline's.
+/// Says so where a later line has another value than the result, beside other text: it may be the final score, or a baseline's.
 pub(super) fn passed_over(result: &str, metric: &str, output: &[u8]) -> Option<String> {
-    let (line, value) = prism_spec::last_behind_text(output, metric)?;
+    let (line, value) = prism_spec::last_beside_text(output, metric)?;
     let differs = prism_spec::last_with(result.as_bytes(), metric) != Some(value);
     differs.then(|| format!("its last {metric} may be missing: an object counts only on a line of its own, and this is not: {line}"))
 }

@@ -19,7 +19,10 @@ pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
 
 pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
     let mut sweep: SweepView = typed(answer)?;
-    if let Some(doubt) = stopped_best(&sweep) {
+    for doubt in [stopped_best(&sweep), all_alike(&sweep)]
+        .into_iter()
+        .flatten()
+    {
         out.note(&doubt);
     }
     if !matches!(out.format, Format::Table | Format::Csv) {
@@ -110,6 +113,25 @@ fn stopped_best(sweep: &SweepView) -> Option<String> {
         "the best beam was stopped early; of those that ran to their end beam {beam} is best, with {}={value}",
         objective.metric
     ))
+}
+
+/// Says so where the best is only the first of equals, as when the parameters never reach the program.
+fn all_alike(sweep: &SweepView) -> Option<String> {
+    let metric = &sweep.objective.as_ref()?.metric;
+    let done = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status != BeamStatus::Failed);
+    let values: Vec<f64> = done
+        .filter_map(|beam| super::beams::number(beam.result.as_ref()?.get(metric)?))
+        .collect();
+    let is_so = sweep.pending.is_empty()
+        && !sweep.parameters.is_empty()
+        && values.len() > 1
+        && values
+            .windows(2)
+            .all(|two| two[0].total_cmp(&two[1]).is_eq());
+    is_so.then(|| format!("all beams have the same {metric}, so the best is only the first; do the parameters reach the program ({{args}}, params.json)?"))
 }
 
 /// The result of its aggregate, or why there is none.

@@ -1,0 +1,93 @@
+//! What would let a sweep complete and name a wrong best.
+
+use prism_spec::{JobSpec, Submission, SweepWork};
+
+/// A line for each.
+pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
+    let spec = &submission.spec;
+    let words = sweep.runners.iter().flat_map(|runner| &runner.command);
+    let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
+    let mut all = [as_variables(spec, sweep, &line), slips(spec, sweep)].concat();
+    if all.is_empty() {
+        all.extend(unused(submission, sweep, &line));
+    }
+    if line.contains(" | ") && !line.contains("pipefail") {
+        all.push("a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
+    }
+    let is_batch = |name: &String| name == "bs" || name.to_lowercase().contains("batch");
+    if let Some(name) = sweep
+        .early_stop
+        .as_ref()
+        .and_then(|_| sweep.parameters().into_iter().find(is_batch))
+    {
+        all.push(format!("an early stop compares beams at the same line with the metric: as {name} differs, print that once an epoch, and not for each step"));
+    }
+    all
+}
+
+/// Parameters that are neither passed nor read by a file that is sent. Of a program that is not sent nothing is known.
+fn unused(submission: &Submission, sweep: &SweepWork, line: &str) -> Option<String> {
+    let spec = &submission.spec;
+    let own = sweep.runners.iter().flat_map(|runner| &runner.files);
+    let files: Vec<_> = spec.files.iter().chain(own).collect();
+    let reads = |text: &str| {
+        ["PRISM_PARAM", "params.json", "{args}"]
+            .iter()
+            .any(|way| text.contains(way))
+    };
+    let is_read = |bytes: &[u8]| reads(&String::from_utf8_lossy(bytes));
+    let passed = spec
+        .env
+        .values()
+        .fold(line.to_owned(), |all, text| all + text);
+    if !files.iter().any(|file| line.contains(&file.path))
+        || reads(&passed)
+        || submission.blobs.values().any(|bytes| is_read(bytes))
+    {
+        return None;
+    }
+    let mut names = sweep.parameters();
+    names.retain(|name| name != "generation" && !passed.contains(&format!("{{{name}}}")));
+    let first = names.first()?;
+    Some(format!(
+        "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json",
+        names.join(", ")
+    ))
+}
+
+/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults.
+fn as_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
+    let goes_on = |c: char| c.is_alphanumeric() || c == '_';
+    let is_used = |name: &str| {
+        line.contains(&format!("${{{name}}}"))
+            || line
+                .split(&format!("${name}"))
+                .skip(1)
+                .any(|rest| !rest.starts_with(goes_on))
+    };
+    let is_set = |name: &str| {
+        spec.env.contains_key(name)
+            || line.contains(&format!("{name}={{{name}}}"))
+            || line.contains(&format!("{name}=$PRISM_"))
+    };
+    let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
+    let unset = names.filter(|name| is_used(name) && !is_set(name));
+    unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
+}
+
+/// Names in braces in variables that are nearly those of parameters. Others may be of a format of the program's own.
+fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
+    let parameters = sweep.parameters();
+    let slip = |variable: &str, name: &str| {
+        let near = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
+        (near != name).then(|| format!("{{{name}}} in the variable {variable} is no parameter, and stays as it is; did you mean {{{near}}}?"))
+    };
+    let each = spec.env.iter().flat_map(|(variable, text)| {
+        let names = text
+            .split('{')
+            .skip(1)
+            .filter_map(|rest| rest.split_once('}'));
+        names.filter_map(move |(name, _)| slip(variable, name))
+    });
+    each.collect()
+}

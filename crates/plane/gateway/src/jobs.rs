@@ -213,6 +213,7 @@ pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
             let is_it = |task: &TaskSpec| task.name.as_ref().is_some_and(|n| n.as_str() == text);
             tasks.iter().position(is_it)
         }
+        Work::Sweep(sweep) if text == "aggregate" => return sweep.aggregate_index(),
         _ => None,
     };
     let number = || text.parse().ok();

@@ -274,3 +274,23 @@ fn parameters_that_do_not_reach_the_script_are_named_before_and_after() {
         assert!(said.contains(part), "{said}");
     }
 }
+
+#[test]
+fn a_list_needs_no_steps_and_an_aggregate_of_text_says_where_that_is() {
+    let place = Place::new();
+    let more = "space: {x: {uniform: [0, 1]}, n: {log_range: [1, 9]}, seed: [1, 2]}
+search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
+    let file = written(&place, "say acc $X # {args}", more);
+    let ran = place.ctl(&["run", &file]).expect(0);
+    assert!(
+        ran.stderr.contains("seem to get n, seed:"),
+        "{}",
+        ran.stderr
+    );
+    let words: Vec<&str> = ran.stdout.split_whitespace().collect();
+    let advice = words.iter().position(|word| *word == "prismctl").unwrap();
+    assert_eq!(
+        place.ctl(&words[advice + 1..advice + 6]).expect(0).stdout,
+        "a table\n"
+    );
+}

@@ -32,7 +32,7 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
     }
     let drawn = table.is_some_and(|c| DRAWING.iter().any(|name| c.get(name).is_some()));
     if let Some(c) = top.get("space") {
-        parameters.read(&c, drawn)?;
+        parameters.read(&c, |name| drawn || is_listed(&plan.given, name))?;
     }
     if let Some(c) = table {
         plan.method = method(c, &parameters.space)?;
@@ -52,10 +52,21 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
     Ok((parameters.space, search))
 }
 
+/// Whether there is a list, and each of its points has a parameter.
+fn is_listed(given: &[String], name: &str) -> bool {
+    !given.is_empty()
+        && given
+            .iter()
+            .all(|point| get(&values(point), name).is_some())
+}
+
 /// A plan only where points do not follow from their numbers.
 fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
     let endless = |d: &Dimension| d.grid_len() == 0 && plan.method == Method::Grid;
-    if let Some((name, _)) = space.iter().find(|(_, d)| endless(d)) {
+    if let Some((name, _)) = space
+        .iter()
+        .find(|(name, d)| endless(d) && !is_listed(&plan.given, name))
+    {
         return Err(format!(
             "a grid over {name}, which takes any number between two: give it steps: N, or add search: {{random: N, seed: S}}"
         ));

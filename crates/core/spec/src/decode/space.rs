@@ -22,8 +22,12 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    /// Reads `space`. Where points are `drawn`, a parameter needs no steps.
-    pub fn read(&mut self, table: &Cursor<'_>, drawn: bool) -> Result<(), SpecError> {
+    /// Reads `space`. A parameter that `is_free` of the grid needs no steps.
+    pub fn read(
+        &mut self,
+        table: &Cursor<'_>,
+        is_free: impl Fn(&str) -> bool,
+    ) -> Result<(), SpecError> {
         let entries = table.entries("a table of parameters")?;
         if entries.len() > limits::PARAMETERS_MAX {
             let most = limits::PARAMETERS_MAX;
@@ -31,7 +35,7 @@ impl Parameters {
         }
         for entry in entries {
             let c = table.enter(entry);
-            let dimension = dimension(&c, drawn)?;
+            let dimension = dimension(&c, is_free(&entry.key))?;
             let otherwise = c.get_or_null("else").map(|c| value(&c)).transpose()?;
             match c.get("when") {
                 Some(when) => self.conditions.push(Condition {

@@ -8,7 +8,7 @@ use crate::values::{get, lifted, values};
 /// How often the bytes of an output may be gone over for objects on several lines.
 const WALKS: usize = 4;
 /// Most of a line that is shown to people.
-const SHOWN: usize = 60;
+pub(super) const SHOWN: usize = 60;
 const A_LIST: &str = "it is a list; print it inside of an object";
 
 /// What an output ends with.
@@ -65,23 +65,6 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
 pub fn last_with(output: &[u8], field: &str) -> Option<String> {
     let mut objects = Objects::of(output, Some(field)).filter_map(Result::ok);
     objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
-}
-
-/// The last line with a metric, if its object stands beside other text and so does not count; and the value there.
-pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)> {
-    let output = String::from_utf8_lossy(output);
-    let name = metric.rsplit(['.', '/']).next()?;
-    let names = ['"', '\''].map(|quote| format!("{name}{quote}:"));
-    let mut lines = output.rsplit(['\n', '\r']).map(str::trim_end);
-    let line = lines.find(|line| names.iter().any(|name| line.contains(name)))?;
-    let is_own_line = begins_object(line.as_bytes()).is_some() && line.ends_with('}');
-    // One that is indented is a part of an object on several lines.
-    if is_own_line || line.starts_with([' ', '\t']) {
-        return None;
-    }
-    let found = object::read(line.get(line.find('{')?..=line.rfind('}')?)?).ok()?;
-    let value = last_with(found.text.as_bytes(), metric)?;
-    Some((line.chars().take(SHOWN).collect(), value))
 }
 
 /// Longest value that is taken over from an earlier object.
@@ -183,6 +166,13 @@ impl Iterator for Objects<'_> {
 /// An object with only the metric of one that cannot be read, as a text if it is no number: an earlier value must not stand in for it.
 fn metric_alone(text: &str, metric: &str) -> Option<Object> {
     let names = ['"', '\''].map(|quote| format!("{quote}{metric}{quote}:"));
+    // That is an object of its own, and other text with a brace came after it.
+    if text
+        .split_once('\n')
+        .is_some_and(|(first, _)| first.trim_end().ends_with('}'))
+    {
+        return None;
+    }
     let (before, after) = names.iter().find_map(|name| text.split_once(name))?;
     if before.matches('{').count() != before.matches('}').count() + 1 {
         return None;
@@ -388,18 +378,9 @@ mod tests {
     }
 
     #[test]
-    fn a_last_object_beside_other_text_is_known_and_a_part_of_one_is_not() {
-        let value = |output: &str| Some(last_beside_text(output.as_bytes(), "acc")?.1);
-        for beside in ["Final: {'acc': 2}\n", "{\"acc\": 2} (best)\nbye\n"] {
-            assert_eq!(value(beside).as_deref(), Some("2"));
-        }
-        for own in [
-            "x {'acc': 2}\n{'acc': 3}\n",
-            "{\n \"test\": {\"acc\": 2}\n}\n",
-            "} 'acc': {",
-        ] {
-            assert_eq!(value(own), None);
-        }
+    fn later_text_with_braces_takes_no_field_from_a_beam() {
+        let found = last_object_for(b"{\"acc\": 1, \"f1\": 2}\nconfig: {a: 1}\n", Some("acc"));
+        assert!(matches!(found, Last::Object(o) if o.text == r#"{"acc":1,"f1":2}"#));
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! What tasks say on standard output: the result in the last object, and metrics while they run. Pure; the worker feeds it bytes.
 
+mod beside;
 mod find;
 mod metrics;
 mod object;
 
 use serde_json::Value;
 
-pub use find::{Last, last_beside_text, last_object, last_object_for, last_with, with_metric};
+pub use beside::last_beside_text;
+pub use find::{Last, last_object, last_object_for, last_with, with_metric};
 pub use metrics::{MetricPoint, MetricScanner, with_last_measured};
 pub use object::Object;
 

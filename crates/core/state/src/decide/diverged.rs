@@ -1,4 +1,4 @@
-//! In Hyperband a point runs several times, each time for longer. One that then diverges cannot win with what it had before.
+//! In Hyperband a point runs several times, each time for longer. One that then diverges or fails cannot win with what it had before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,15 @@ pub(super) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
     job.beam_mut(record.index).line = short.unwrap_or_default();
 }
 
-/// Chooses the best anew where it is a shorter run of a beam that has just diverged.
+/// Chooses the best anew after a beam has ended that went on from another: well, after it had failed before, or without a value.
 pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32) {
+    if job
+        .beam(index)
+        .and_then(|beam| beam.chosen.as_ref()?.parent)
+        .is_none()
+    {
+        return;
+    }
     let stored = job.job.sweep().map(|sweep| sweep.beams());
     let beams = stored.into_iter().flatten().chain(&job.beams);
     let chosen: BTreeMap<u32, &Chosen> = beams
@@ -32,13 +39,9 @@ pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32
         .collect();
     let parent = |index: &u32| chosen.get(index)?.parent;
     let shorter = |index: u32| std::iter::successors(parent(&index), parent);
-    let best = job.sweep().and_then(|sweep| sweep.best.as_ref());
-    if best.is_none_or(|best| shorter(index).all(|run| run != best.index)) {
-        return;
-    }
     let is_over = |index: u32| {
         job.cell(index)
-            .is_some_and(|cell| cell.state == TaskState::Completed)
+            .is_some_and(|cell| matches!(cell.state, TaskState::Completed | TaskState::Failed))
     };
     let without = chosen
         .iter()
@@ -48,6 +51,10 @@ pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32
     let next = left
         .filter_map(|(index, beam)| Some((*index, beam.value?)))
         .min_by(|a, b| compare(objective.direction, a.1, b.1));
+    let best = job.sweep().and_then(|sweep| sweep.best.as_ref());
+    if best.map(|best| best.index) == next.map(|(index, _)| index) {
+        return;
+    }
     let best = next.map(|(index, value)| {
         let line = job.beam(index).map(|beam| beam.line.clone());
         let alone = || json!({ &objective.metric: value }).to_string().into();

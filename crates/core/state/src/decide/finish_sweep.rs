@@ -27,7 +27,13 @@ pub(super) fn tick(d: &mut Draft<'_>) {
     let (state, now) = (d.state, d.now);
     for (_, id) in state.index.budgets.iter().take_while(|(at, _)| *at <= now) {
         if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
-            end_beams(d, *id, &format!("its budget of {budget} is used up"));
+            end_beams(
+                d,
+                *id,
+                &format!(
+                    "its budget of {budget} is used up; the same file with another `budget` runs what is left"
+                ),
+            );
         }
     }
 }

@@ -24,6 +24,17 @@ const NAMED_MAX: usize = 8;
 
 /// A task is over.
 pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
+    count(d, id, record);
+    if let Some(job) = d.job(id)
+        && let Some(sweep) = job.job.spec.sweep().filter(|s| diverged::repeats_points(s))
+        && let Some(objective) = &sweep.objective
+    {
+        diverged::withdraw(job, objective, record.index);
+    }
+}
+
+/// Takes a beam's value, or says why it has none.
+fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     let Some(job) = d.job(id) else { return };
     let index = record.index;
     let Some(sweep) = job.job.spec.sweep().filter(|s| !s.is_aggregate(index)) else {
@@ -65,9 +76,6 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     }
     if object.get(&objective.metric).is_some() {
         job.leave_rungs(index);
-    }
-    if diverged::repeats_points(sweep) {
-        diverged::withdraw(job, objective, index);
     }
     if let Some(message) = no_value(job, sweep, record, &object) {
         job.record_mut().message.clone_from(&message);

@@ -426,7 +426,7 @@ fn a_beam_that_had_its_time_twice_is_named() {
 }
 
 #[test]
-fn a_point_that_diverges_in_a_longer_run_is_not_best_with_a_shorter_one() {
+fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one() {
     let mut w = World::new(1, 1);
     let more = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}";
     let job = w.submit(1, search(more));
@@ -444,4 +444,12 @@ fn a_point_that_diverges_in_a_longer_run_is_not_best_with_a_shorter_one() {
     }
     let best = w.job(job).sweep().unwrap().best().unwrap().clone();
     assert_eq!((best.index, &*best.result), (1, r#"{"loss":2,"n":7}"#));
+    let job = w.submit(2, search(more));
+    for index in 0..5 {
+        w.place(job, 0, [index]);
+        w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));
+    }
+    w.place(job, 0, [5]);
+    w.finish(job, 0, 5, ended_by(StopCause::OutOfMemory));
+    assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 1);
 }

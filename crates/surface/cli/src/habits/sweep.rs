@@ -30,29 +30,43 @@ fn unused(submission: &Submission, sweep: &SweepWork, line: &str) -> Option<Stri
     let spec = &submission.spec;
     let own = sweep.runners.iter().flat_map(|runner| &runner.files);
     let files: Vec<_> = spec.files.iter().chain(own).collect();
-    let reads = |text: &str| {
-        ["PRISM_PARAM", "params.json", "{args}"]
-            .iter()
-            .any(|way| text.contains(way))
-    };
-    let is_read = |bytes: &[u8]| reads(&String::from_utf8_lossy(bytes));
     let passed = spec
         .env
         .values()
-        .fold(line.to_owned(), |all, text| all + text);
-    if !files.iter().any(|file| line.contains(&file.path))
-        || reads(&passed)
-        || submission.blobs.values().any(|bytes| is_read(bytes))
-    {
+        .fold(line.to_owned(), |all, text| all + " " + text);
+    if !files.iter().any(|file| line.contains(&file.path)) || is_passed(&passed, "args") {
         return None;
     }
+    let sent = submission
+        .blobs
+        .values()
+        .map(|bytes| String::from_utf8_lossy(bytes));
+    let texts: Vec<_> = sent.chain([passed.as_str().into()]).collect();
     let mut names = sweep.parameters();
-    names.retain(|name| name != "generation" && !passed.contains(&format!("{{{name}}}")));
+    names.retain(|name| name != "generation" && !is_passed(&passed, name));
+    names.retain(|name| !texts.iter().any(|text| reads(text, name)));
     let first = names.first()?;
     Some(format!(
         "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json",
         names.join(", ")
     ))
+}
+
+/// `{{name}}` is the text itself.
+fn is_passed(text: &str, name: &str) -> bool {
+    text.replace(&format!("{{{{{name}}}}}"), "")
+        .contains(&format!("{{{name}}}"))
+}
+
+/// Whether a script reads a parameter by its variable, or all of them.
+fn reads(script: &str, name: &str) -> bool {
+    let own = name.to_uppercase().replace(['.', '-'], "_");
+    let is_it = |rest: &str| match rest.strip_prefix('_') {
+        // The rest of the name may be computed.
+        Some(rest) => rest.starts_with(&own) || !rest.starts_with(|c: char| c.is_ascii_uppercase()),
+        None => true,
+    };
+    script.contains("params.json") || script.split("PRISM_PARAM").skip(1).any(is_it)
 }
 
 /// Parameters that are written as variables, which are empty: every beam would run with the script's defaults.

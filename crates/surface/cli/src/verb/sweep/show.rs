@@ -143,6 +143,10 @@ pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
             format!("failed, {}", super::beams::why(reason, said))
         }
         (None, Some(result)) => compact(result),
+        _ if said.is_empty() && a.status == "done" => format!(
+            "done, and printed no JSON object; its output: prismctl job logs {} --task aggregate",
+            sweep.id
+        ),
         _ if said.is_empty() => a.status.clone(),
         _ => format!("{}: {said}", a.status),
     })

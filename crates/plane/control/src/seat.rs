@@ -76,6 +76,19 @@ impl Seats {
         }
     }
 
+    /// Waits until another than the server at this address leads.
+    pub async fn moved_from(&self, leader: &str) {
+        let mut seats = self.clone();
+        loop {
+            match seats.look() {
+                Seat::Nowhere => {}
+                Seat::There(now) if now == leader => {}
+                Seat::Here(_) | Seat::There(_) => return,
+            }
+            seats.changed().await;
+        }
+    }
+
     /// Waits until this leader leads no more.
     pub async fn over(&self, control: &Control) {
         let mut seats = self.clone();

@@ -1,15 +1,17 @@
 //! Hands a request on to the leader as it came, and its answer back. The leader checks who asks and what; nothing is decided here.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
 use bytes::Bytes;
+use futures::StreamExt;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use prism_control::Seats;
 use prism_types::{Reason, Rejection};
 
 use crate::desk::Reach;
@@ -17,6 +19,9 @@ use crate::refuse::Refusal;
 
 /// How long making a connection to the leader may take.
 const CONNECT: Duration = Duration::from_secs(5);
+/// How long a leader that was replaced may be silent.
+const LAST_WORDS: Duration = Duration::from_secs(2);
+const REPLACED: &str = "another server leads now";
 /// Connections to the leader that are kept for the next request.
 const KEPT: usize = 32;
 /// A body up to this many bytes can be sent twice.
@@ -82,7 +87,7 @@ impl Forwarder {
     /// Sends a request to the leader at an address.
     pub(crate) async fn send(
         &self,
-        leader: &str,
+        (leader, seats): (&str, &Seats),
         request: Request<Body>,
         again: Option<Box<Again>>,
     ) -> Result<Response<Body>, Lost> {
@@ -90,7 +95,12 @@ impl Forwarder {
             Ok(connection) => connection,
             Err(why) => return Err(Lost::Unsent(why, again)),
         };
-        let sent = connection.try_send_request(readied(request, leader)).await;
+        let sent = tokio::select! {
+            sent = connection.try_send_request(readied(request, leader)) => sent,
+            () = given_up(seats, leader) => {
+                return Err(Lost::Unknown(REPLACED.to_owned(), again.filter(|a| a.is_harmless())));
+            }
+        };
         let answer = match sent {
             Ok(answer) => answer,
             Err(mut failed) => {
@@ -103,7 +113,7 @@ impl Forwarder {
             }
         };
         self.keep(leader, connection);
-        let mut answer = answer.map(Body::new);
+        let mut answer = answer.map(|body| watched(Body::new(body), seats.clone(), leader.into()));
         strip(answer.headers_mut());
         Ok(answer)
     }
@@ -142,6 +152,30 @@ impl Forwarder {
             kept.push((leader.to_owned(), connection));
         }
     }
+}
+
+/// Comes back when the leader has been replaced, and had time to say its last: one that hangs closes no connection.
+async fn given_up(seats: &Seats, leader: &str) {
+    seats.moved_from(leader).await;
+    tokio::time::sleep(LAST_WORDS).await;
+}
+
+/// A stream that breaks off when it is silent and its leader is replaced, so that its reader goes on with the next.
+fn watched(body: Body, seats: Seats, leader: Arc<str>) -> Body {
+    if body.size_hint().exact().is_some() {
+        return body;
+    }
+    let pieces = futures::stream::unfold(Some(body.into_data_stream()), move |pieces| {
+        let (seats, leader) = (seats.clone(), leader.clone());
+        async move {
+            let mut pieces = pieces?;
+            tokio::select! {
+                piece = pieces.next() => Some((piece?, Some(pieces))),
+                () = given_up(&seats, &leader) => Some((Err(axum::Error::new(REPLACED)), None)),
+            }
+        }
+    });
+    Body::from_stream(pieces)
 }
 
 fn strip(headers: &mut HeaderMap) {

@@ -197,7 +197,11 @@ async fn hand_on(
     let mut leader = leader;
     let end = Instant::now() + HAND_ON;
     loop {
-        let lost = match desk.forwarder.send(&leader, request, again).await {
+        let lost = match desk
+            .forwarder
+            .send((&leader, &desk.ground.seats), request, again)
+            .await
+        {
             Ok(answer) => return Ok(answer),
             Err(lost) => lost,
         };

@@ -143,6 +143,9 @@ impl FromStr for JoinToken {
             .filter(|_| own.next().is_none())
             .unwrap_or(text)
             .trim();
+        if text.is_empty() {
+            return Err(bad("it is empty"));
+        }
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, id, secret, pin, sum] = parts[..] else {
             return Err(bad(&format!("it has {} parts and not 5", parts.len())));

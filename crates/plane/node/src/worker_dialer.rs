@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use prism_identity::{Lifetime, Trust};
@@ -29,6 +30,7 @@ pub(crate) struct Dialer {
     known: std::sync::Mutex<Vec<String>>,
     me: Mutex<Membership>,
     trust: Arc<Trust>,
+    rejoins: AtomicUsize,
     pub(crate) data: PathBuf,
 }
 
@@ -82,6 +84,7 @@ impl Dialer {
             known: std::sync::Mutex::new(Remembered::load(&data).servers),
             trust: me.trust().map_err(NodeError::Member)?,
             me: Mutex::new(me),
+            rejoins: AtomicUsize::new(0),
             data,
         })
     }
@@ -210,8 +213,12 @@ impl Dialer {
 
     /// Joins again with its token and the key that it has.
     pub(crate) async fn rejoin(&self) -> Result<(), NodeError> {
+        // Another first each time: what a denied server signs is of no use.
+        let mut servers = self.all();
+        let first = self.rejoins.fetch_add(1, Ordering::Relaxed) % servers.len().max(1);
+        servers.rotate_left(first);
         let joining = JoinConfig {
-            servers: self.all(),
+            servers,
             token: self.joining.token,
         };
         let mut me = self.me.lock().await;

@@ -38,6 +38,9 @@ const LOOK: Duration = Duration::from_secs(1);
 /// A session of this length was a good one: the next attempt is soon.
 const GOOD: Duration = Duration::from_secs(10);
 
+/// How often a node that is out tries its token, each time at another server.
+const REJOINS: u32 = 7;
+
 /// A node that runs work.
 #[derive(Debug)]
 pub struct WorkerNode {
@@ -247,6 +250,7 @@ async fn keep_session(
     let _vital = Vital("the worker's session");
     let service = worker.service();
     let (mut wait, mut told, mut short) = (SOON, String::new(), 0_u32);
+    let mut rejoins = 0;
     loop {
         let dial = async {
             // A session that is refused is just closed; the answer to a renewal says why.
@@ -262,6 +266,7 @@ async fn keep_session(
             None => return,
             Some(Ok(dialled)) => {
                 told.clear();
+                rejoins = 0;
                 note_session(&dialer.data, None);
                 let began = Instant::now();
                 tracing::info!(server = %dialled.peer.holder.id, "connected");
@@ -283,8 +288,12 @@ async fn keep_session(
             Some(Err(why)) if is_out(&why) => {
                 if std::mem::replace(&mut told, "out".to_owned()) != told {
                     note_session(&dialer.data, Some(&why.to_string()));
-                    stop.run_until_cancelled(left_out(&why, &dialer, runtime.clone()))
-                        .await;
+                    let again = left_out(&why, &dialer, runtime.clone());
+                    // The server that was asked may be one that is denied itself.
+                    rejoins += 1;
+                    if stop.run_until_cancelled(again).await == Some(true) && rejoins < REJOINS {
+                        told.clear();
+                    }
                 }
             }
             Some(Err(why)) => {
@@ -305,8 +314,9 @@ async fn keep_session(
     }
 }
 
-/// The cluster has given this node's work to others, and cannot end it here any more. One that was only forgotten joins again, if it has a token.
-async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>) {
+/// The cluster has given this node's work to others, and cannot end it here any more. One that was only forgotten joins again, if it has a token;
+/// answers whether that is worth another try, should it still be out.
+async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>) -> bool {
     let end = move || {
         let live = runtime
             .observe()?
@@ -326,12 +336,15 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
             tracing::error!(%why, %error, "what runs here is not ended: stop prismd, then: prismd end")
         }
     }
-    match dialer.rejoin().await {
+    let joined = dialer.rejoin().await;
+    match &joined {
         Ok(()) => tracing::info!("this node has joined again"),
-        Err(_) => tracing::warn!(
-            "it waits to be let in again (prismctl ca allow); one that was removed joins anew with an empty directory and --token-file"
+        Err(why) => tracing::warn!(
+            %why,
+            "it waits to be let in again (prismctl ca allow); one whose certificate is of a server that was denied is started with a new --token-file, one that was removed with an empty directory too"
         ),
     }
+    !matches!(joined, Err(NodeError::NoToken))
 }
 
 /// By the time of day, and not by a timer: that stands still while the machine sleeps.

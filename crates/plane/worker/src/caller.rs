@@ -44,7 +44,6 @@ const PASSED_ON: &[&str] = &[
 
 /// The same for what is looked for beneath the home unless said: a task has a home of its own.
 const IN_HOME: &[(&str, &str)] = &[
-    ("GIT_CONFIG_GLOBAL", ".gitconfig"),
     ("PYENV_ROOT", ".pyenv"),
     ("PYTHONUSERBASE", ".local"),
     ("RUSTUP_HOME", ".rustup"),
@@ -79,7 +78,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
     }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);
-        path.exists().then(|| path.display().to_string())
+        path.is_dir().then(|| path.display().to_string())
     };
     let said = PASSED_ON.iter().map(|name| (*name, own(name)));
     let defaults = IN_HOME

@@ -327,7 +327,16 @@ impl Worker {
         if self.look_again.is_some_and(|at| at <= Instant::now()) {
             self.greet_again();
         }
-        self.pressure = self.meter.read().pressure;
+        let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);
+        if self.pressure && !was {
+            tracing::warn!(
+                "this node's memory or the disk of its data is nearly full: it begins nothing new; see: prismctl node top"
+            );
+        }
+        // From the second reading on, when the leader knows and sends no more.
+        if self.pressure && was {
+            self.give_back_waiting();
+        }
         self.tell_credits();
         self.ask_for_time();
         self.reports.repeat();

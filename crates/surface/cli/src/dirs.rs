@@ -152,7 +152,13 @@ pub fn is_writable(dir: &Path) -> bool {
 pub fn of_another(dir: &Path) -> Option<String> {
     let own = rustix::process::geteuid().as_raw();
     let owner = |path: &Path| Some(std::fs::metadata(path).ok()?.uid());
-    let may = |path: &Path, access| rustix::fs::access(path, access).is_ok();
+    // A file system that is read-only is so for everybody.
+    let may = |path: &Path, access| {
+        matches!(
+            rustix::fs::access(path, access),
+            Ok(()) | Err(rustix::io::Errno::ROFS)
+        )
+    };
     let closed = |path: &Path| !may(path, rustix::fs::Access::WRITE_OK);
     let entries = |dir: &Path| {
         let all = std::fs::read_dir(dir).into_iter().flatten().flatten();

@@ -100,6 +100,18 @@ fn note_missing_of(
     out: &Out,
 ) {
     let said = |list| message.is_some_and(|message| says(message, list));
+    let is_lacking =
+        |path: &&String| message.is_some_and(|m| m.contains(&format!("show {path}: No such file")));
+    if let Some(path) = spec
+        .volumes
+        .iter()
+        .map(|volume| &volume.path)
+        .find(is_lacking)
+    {
+        return out.note(&format!(
+            "the node has no {path}: a volume is not sent, and is looked for where its links lead on the machine that submits"
+        ));
+    }
     if said(NO_MEMORY) {
         out.note(&format!(
             "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
@@ -197,11 +209,14 @@ fn own_packages(spec: &JobSpec) -> Option<String> {
     // No value is shown: a path may need quotes.
     let flag = |name| match name {
         _ if spec.env.contains_key(name) => None,
+        "PATH" => {
+            (is_set("VIRTUAL_ENV") || is_set("CONDA_PREFIX")).then(|| "--env PATH".to_owned())
+        }
         _ if is_set(name) => Some(format!("--env {name}")),
         "PYTHONUSERBASE" if in_home => Some(format!("--env {name}=\"$HOME/.local\"")),
         _ => None,
     };
-    let flags: Vec<String> = ["PYTHONPATH", "PYTHONUSERBASE"]
+    let flags: Vec<String> = ["PATH", "PYTHONPATH", "PYTHONUSERBASE"]
         .into_iter()
         .filter_map(flag)
         .collect();

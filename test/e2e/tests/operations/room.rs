@@ -48,3 +48,11 @@ fn doctor_sees_the_full_disk_of_the_server() {
 PRISM_DATA_DIR=full fails 'No space left' unshare -m sh -c 'mount -t tmpfs -o size=1m,nr_inodes=1 none full && prismctl doctor'"#,
     );
 }
+
+#[test]
+fn data_on_a_read_only_file_system_is_nobody_elses() {
+    as_root(
+        r#"first; halt s1
+fails 'Read-only file system' unshare -m sh -c 'mount --bind -o ro s1/data s1/data; exec prismd --data-dir=s1/data'"#,
+    );
+}

@@ -118,3 +118,24 @@ fn without_a_leader_a_read_says_so_when_its_time_runs_out() {
 soon fails 'no server leads' on s1 job ls"#,
     );
 }
+
+#[test]
+fn commands_at_other_servers_go_on_when_the_leader_hangs() {
+    run(
+        r#"first; servers s1 s2 s3; on s1 node cordon s1; soon says '^s3 .*voter' on s1 peer ls
+on s2 events --follow > heard & soon grep . heard
+kill -STOP "${pid[s1]}"; trap 'kill -9 "${pid[s1]}"' ERR
+soon on s3 job submit --name later --cpu 50m -- true; soon grep later heard
+says 'answered by s[23]' on s2 info; crash s1"#,
+    );
+}
+
+#[test]
+fn the_worker_of_a_denied_server_comes_back_with_a_token() {
+    run(
+        r#"first; worker s1 w1; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls
+on s2 ca deny s1 2> said; grep 'new join token' said; halt w1
+soon says '^s[23] .*leader' on s2 peer ls; on s2 server join-token --uses 5 > new.token; start w1 --token-file=new.token
+soon says connected tail -n 1 w1.log; crash s1"#,
+    );
+}

@@ -181,14 +181,17 @@ fn without_users(given: bool) -> Capability {
         false => "this account has no further ids",
     };
     let hint = match given {
+        true if rustix::thread::no_new_privs().unwrap_or(false) => {
+            "the programs that map them get no powers under no-new-privileges: leave that out of docker run, or `allowPrivilegeEscalation: false` out of \
+             the pod, or NoNewPrivileges= out of the service"
+        }
         // There the kernel does not heed that these two belong to root.
         true if hints::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
             "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
              setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }
         true if Path::new("/usr/bin/newuidmap").exists() => {
-            "newuidmap and newgidmap refuse: they have to be set-uid root, and work neither after newgrp or sg nor in a service with \
-             NoNewPrivileges"
+            "newuidmap and newgidmap refuse: they have to be set-uid root, and do not work after newgrp or sg"
         }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
         false => {

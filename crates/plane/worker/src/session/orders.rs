@@ -49,8 +49,7 @@ impl Worker {
                 ToWorker::Ack(tasks) => self.on_ack(&tasks),
                 ToWorker::Recall(job) => {
                     let tasks = self.queue.recall(job);
-                    self.live().retain(|t| !tasks.contains(t));
-                    self.reports.push(ToControl::Returned(tasks));
+                    self.give_back(tasks);
                 }
                 ToWorker::JobOver(job) => self.on_job_over(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
@@ -206,6 +205,22 @@ impl Worker {
         }
         if let Err(e) = self.shared.runtime.stop(ids, grace) {
             tracing::warn!(error = %e, "could not ask the runtime to stop runs; the next session stops them");
+        }
+    }
+
+    fn give_back(&mut self, tasks: Vec<TaskRef>) {
+        self.live().retain(|t| !tasks.contains(t));
+        self.reports.push(ToControl::Returned(tasks));
+    }
+
+    /// What cannot start here for want of memory or disk may elsewhere.
+    pub(super) fn give_back_waiting(&mut self) {
+        let jobs: Vec<JobId> = self.jobs.keys().copied().collect();
+        for job in jobs {
+            let tasks = self.queue.recall(job);
+            if !tasks.is_empty() {
+                self.give_back(tasks);
+            }
         }
     }
 

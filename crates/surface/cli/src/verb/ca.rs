@@ -119,7 +119,13 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 certificate: whom.certificate,
                 why,
             };
+            let peers = server.ask(Ask::new(Op::PeerList)).await.unwrap_or_default();
+            let mut peers = peers["items"].as_array().into_iter().flatten();
+            let is_server = peers.any(|peer| peer["name"] == *said || peer["id"] == *said);
             server.ask(Ask::new(Op::CaDeny).json(&body)).await?;
+            if is_server {
+                out.note("all that this server has signed is out with it: workers that go OFFLINE now end their work, and come back when they are started with a new join token (--token-file)");
+            }
             out.note(&format!(
                 "{said} is kept out. Undo it with: prismctl ca allow"
             ));

@@ -56,7 +56,14 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
     let rows = [
         (
             "server",
-            format!("{} at {address}, version {}", info.name, info.version),
+            match info.servers {
+                0 | 1 => format!("{} at {address}, version {}", info.name, info.version),
+                // Whichever is asked, the leader answers.
+                _ => format!(
+                    "{address}, answered by {}, version {}",
+                    info.name, info.version
+                ),
+            },
         ),
         (
             "leader",

@@ -54,7 +54,11 @@ pub(crate) fn collect(
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
-        if let Some(why) = beam::passed_over(&found.text, metric, &output(LOOKS[0])) {
+        let errors = match report.stderr_bytes {
+            0 => Vec::new(),
+            _ => read(Stream::Stderr, LOOKS[0]),
+        };
+        if let Some(why) = beam::passed_over(&found.text, metric, &output(LOOKS[0]), &errors) {
             add(&mut report.detail, &why);
         }
     }

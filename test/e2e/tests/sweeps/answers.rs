@@ -269,7 +269,7 @@ fn parameters_that_do_not_reach_the_script_are_named_before_and_after() {
     for part in [
         "does not seem to get lr, batch",
         "once an epoch",
-        "all beams have the same acc",
+        "acc is the same whatever",
     ] {
         assert!(said.contains(part), "{said}");
     }
@@ -293,4 +293,36 @@ search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
         place.ctl(&words[advice + 1..advice + 6]).expect(0).stdout,
         "a table\n"
     );
+}
+
+#[test]
+fn a_summary_on_standard_error_and_a_parameter_without_effect_are_named() {
+    let place = Place::new();
+    let script = "say acc 1; say acc $X; [ $X = 2 ] || say acc 9 >&2 # $PRISM_PARAM_wd";
+    let file = written(&place, script, "space: {x: [2, 3], wd: [0, 1]}");
+    let ran = place.ctl(&["run", &file, "-o", "json"]).expect(3);
+    assert!(
+        ran.stdout.contains("the 9 on standard error"),
+        "{}",
+        ran.stdout
+    );
+    for part in ["PRISM_PARAM_WD", "the same whatever wd is"] {
+        assert!(ran.stderr.contains(part), "{}", ran.stderr);
+    }
+}
+
+#[test]
+fn a_beam_that_a_budget_cut_off_is_still_named_after_the_sweep_went_on() {
+    let place = Place::new();
+    let script = "say acc $X; [ $X = 2 ] || sleep 600";
+    let said = |budget| {
+        let more = format!("space: {{x: [1, 2]}}\nconcurrency: 1\nbudget: {budget}");
+        place
+            .ctl(&["run", &written(&place, script, &more)])
+            .expect(0)
+            .stderr
+    };
+    for said in [said("5s"), said("1h")] {
+        assert!(said.contains("less done than others: beam 0;"), "{said}");
+    }
 }

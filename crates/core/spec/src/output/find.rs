@@ -120,6 +120,7 @@ impl Iterator for Objects<'_> {
             let (output, end) = (self.output, self.end);
             let from = start_of_line(output, end);
             self.end = from.saturating_sub(1);
+            let end = from + without_reset(&output[from..end]).len();
             let line = output[from..end].trim_ascii();
             if line == b"]"
                 && output[from] == b']'
@@ -205,6 +206,15 @@ fn metric_alone(text: &str, metric: &str) -> Option<Object> {
     })
 }
 
+/// A line without what ends its colour on a terminal.
+pub(super) fn without_reset(line: &[u8]) -> &[u8] {
+    let text = line.trim_ascii_end();
+    let ends = [&b"\x1b[0m"[..], b"\x1b[m", b"\x1b[39m"];
+    ends.iter()
+        .find_map(|end| text.strip_suffix(*end))
+        .unwrap_or(line)
+}
+
 /// Where a list begins that is printed with its items indented, and closed at `last`.
 fn list_start(output: &[u8], mut last: usize) -> Option<usize> {
     loop {
@@ -288,6 +298,7 @@ mod tests {
         is("{\"a\": 1}\nwarning: {\n[1]\n\"x\"\n3\n\n", "{\"a\":1}");
         is("{\"a\": 1}\r\n{\"b\": NaN}\r\n", "{\"b\":null}");
         is("\rEpoch 1: 100%|##| 5/5 [9it/s]{\"a\": 1}\n", "{\"a\":1}");
+        is("\x1b[32m{\"a\": 1}\x1b[0m\n", "{\"a\":1}");
         is("  1%\r 99%\r{\"a\": 1}", "{\"a\":1}");
         is("\x1b[2K\x1b[1G{\"a\": 1}\n", "{\"a\":1}");
         is(

@@ -81,7 +81,7 @@ impl MetricScanner {
             self.begun = None;
             return None;
         }
-        let text = String::from_utf8_lossy(&line);
+        let text = String::from_utf8_lossy(super::find::without_reset(&line));
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
         let (text, read) = self.object_that_ends_with(text)?;
         self.point_of(&text, read)

@@ -264,7 +264,22 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let same = is_same_method(&was, &is);
     let (listed, lists) = (given(&was), given(&is));
     let has_list = listed.iter().all(|point| lists.contains(point)) || keep == Keep::Others;
-    if !same || !has_list || old.has_stages() && listed != lists {
+    let fixed = match (&was.method, &is.method) {
+        (Method::Hyperband(_), Method::Hyperband(_)) => {
+            "`resource`, `min`, `max` or `factor` than its Hyperband, of which only `passes` can grow"
+        }
+        (Method::Population(_), Method::Population(_)) => {
+            "`size` than its population, of which only `generations` can grow"
+        }
+        _ => "",
+    };
+    if !same && !fixed.is_empty() {
+        return Err(format!("the file has another {fixed}"));
+    }
+    if same && (!has_list || old.has_stages() && listed != lists) {
+        return Err("the file has another search: its `list` is not that of the sweep".to_owned());
+    }
+    if !same {
         return Err("the file has another search: one that learns goes on only from itself; as a new sweep it can begin with the best points so far in its `list`".to_owned());
     }
     if is.point_count() < was.point_count() - was.added {

@@ -31,7 +31,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
                 d,
                 *id,
                 &format!(
-                    "its budget of {budget} is used up; the same file with another `budget` runs what is left"
+                    "its budget of {budget} is used up; the same file with another `budget` runs those that are left out"
                 ),
             );
         }

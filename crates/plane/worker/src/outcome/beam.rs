@@ -99,9 +99,39 @@ pub(super) fn cut_off(metric: &str, report: &RunReport, last: &Last, dir: &Path)
     ))
 }
 
-/// Says so where a later line has another value than the result, beside other text: it may be the final score, or a baseline's.
-pub(super) fn passed_over(result: &str, metric: &str, output: &[u8]) -> Option<String> {
-    let (line, value) = prism_spec::last_beside_text(output, metric)?;
-    let differs = prism_spec::last_with(result.as_bytes(), metric) != Some(value);
-    differs.then(|| format!("its last {metric} may be missing: an object counts only on a line of its own, and this is not: {line}"))
+/// Says so where an object that does not count has another value than the result: it may be the final score, or a baseline's.
+pub(super) fn passed_over(
+    result: &str,
+    metric: &str,
+    output: &[u8],
+    errors: &[u8],
+) -> Option<String> {
+    let counted = prism_spec::last_with(result.as_bytes(), metric);
+    let differs = |value: &String| counted.as_ref() != Some(value);
+    if let Some((line, _)) =
+        prism_spec::last_beside_text(output, metric).filter(|(_, value)| differs(value))
+    {
+        return Some(format!(
+            "its last {metric} may be missing: an object counts only on a line of its own, and this is not: {line}"
+        ));
+    }
+    // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.
+    let times = |stream: &[u8]| {
+        let name = metric.rsplit(['.', '/']).next().unwrap_or(metric);
+        let text = String::from_utf8_lossy(stream);
+        ['"', '\'']
+            .map(|quote| text.matches(&format!("{name}{quote}:")).count())
+            .iter()
+            .sum::<usize>()
+    };
+    if times(errors) != 1 || times(output) < 2 {
+        return None;
+    }
+    let beside = prism_spec::last_beside_text(errors, metric).map(|(_, value)| value);
+    let value = beside
+        .or_else(|| prism_spec::last_with(errors, metric))
+        .filter(differs)?;
+    Some(format!(
+        "its last {metric} may be missing: the {value} on standard error does not count"
+    ))
 }

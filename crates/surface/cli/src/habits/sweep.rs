@@ -47,8 +47,9 @@ fn unused(submission: &Submission, sweep: &SweepWork, line: &str) -> Option<Stri
     names.retain(|name| !texts.iter().any(|text| reads(text, name)));
     let first = names.first()?;
     Some(format!(
-        "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json",
-        names.join(", ")
+        "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or PRISM_PARAM_{}",
+        names.join(", "),
+        capitals(first)
     ))
 }
 
@@ -58,12 +59,22 @@ fn is_passed(text: &str, name: &str) -> bool {
         .contains(&format!("{{{name}}}"))
 }
 
+/// A parameter as its variable has it.
+fn capitals(name: &str) -> String {
+    name.to_uppercase().replace(['.', '-'], "_")
+}
+
 /// Whether a script reads a parameter by its variable, or all of them.
 fn reads(script: &str, name: &str) -> bool {
-    let own = name.to_uppercase().replace(['.', '-'], "_");
+    let own = capitals(name);
     let is_it = |rest: &str| match rest.strip_prefix('_') {
         // The rest of the name may be computed.
-        Some(rest) => rest.starts_with(&own) || !rest.starts_with(|c: char| c.is_ascii_uppercase()),
+        Some(rest) => {
+            let name = rest
+                .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                .next();
+            name.is_none_or(|name| name == own || name.is_empty() || name.ends_with('_'))
+        }
         None => true,
     };
     script.contains("params.json") || script.split("PRISM_PARAM").skip(1).any(is_it)

@@ -2,6 +2,7 @@
 
 mod beams;
 mod compare;
+mod doubts;
 mod show;
 
 use std::path::{Path, PathBuf};

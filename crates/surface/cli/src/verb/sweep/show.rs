@@ -4,6 +4,7 @@ use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use serde_json::Value;
 
 use super::beams::{Beams, ShownArgs};
+use super::doubts;
 use crate::exit::{Exit, Failure};
 use crate::output::{Column, Format, Out, Table, human};
 use crate::server::{now, typed, typed_all};
@@ -19,10 +20,7 @@ pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
 
 pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
     let mut sweep: SweepView = typed(answer)?;
-    for doubt in [stopped_best(&sweep), all_alike(&sweep)]
-        .into_iter()
-        .flatten()
-    {
+    for doubt in doubts::all(&sweep) {
         out.note(&doubt);
     }
     if !matches!(out.format, Format::Table | Format::Csv) {
@@ -84,54 +82,6 @@ pub(super) fn flatten(result: &mut Value) {
             value => drop(fields.insert(name, value)),
         }
     }
-}
-
-/// Says so where the best was stopped while others ran to their end: models that overfit end worse than they begin.
-fn stopped_best(sweep: &SweepView) -> Option<String> {
-    let (best, objective) = (sweep.best.as_ref()?, sweep.objective.as_ref()?);
-    sweep
-        .completed
-        .iter()
-        .find(|b| b.index == best.index && b.status == BeamStatus::EarlyStopped)?;
-    let done = sweep
-        .completed
-        .iter()
-        .filter(|beam| beam.status == BeamStatus::Done);
-    let valued = done.filter_map(|b| {
-        Some((
-            super::beams::number(b.result.as_ref()?.get(&objective.metric)?)?,
-            b.index,
-        ))
-    });
-    let sign = if objective.direction == "minimize" {
-        1.0
-    } else {
-        -1.0
-    };
-    let (value, beam) = valued.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
-    Some(format!(
-        "the best beam was stopped early; of those that ran to their end beam {beam} is best, with {}={value}",
-        objective.metric
-    ))
-}
-
-/// Says so where the best is only the first of equals, as when the parameters never reach the program.
-fn all_alike(sweep: &SweepView) -> Option<String> {
-    let metric = &sweep.objective.as_ref()?.metric;
-    let done = sweep
-        .completed
-        .iter()
-        .filter(|beam| beam.status != BeamStatus::Failed);
-    let values: Vec<f64> = done
-        .filter_map(|beam| super::beams::number(beam.result.as_ref()?.get(metric)?))
-        .collect();
-    let is_so = sweep.pending.is_empty()
-        && !sweep.parameters.is_empty()
-        && values.len() > 1
-        && values
-            .windows(2)
-            .all(|two| two[0].total_cmp(&two[1]).is_eq());
-    is_so.then(|| format!("all beams have the same {metric}, so the best is only the first; do the parameters reach the program ({{args}}, params.json)?"))
 }
 
 /// The result of its aggregate, or why there is none.
@@ -213,14 +163,7 @@ pub fn ended(sweep: &SweepView) -> Exit {
     match job::ended(sweep.status) {
         // It was asked which is best.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
-        Exit::Ok
-            if sweep
-                .message
-                .as_ref()
-                .is_some_and(|said| said.contains("may be missing")) =>
-        {
-            Exit::Partial
-        }
+        Exit::Ok if doubts::unsure(sweep).is_some() => Exit::Partial,
         Exit::Partial if all_well => Exit::Ok,
         other => other,
     }

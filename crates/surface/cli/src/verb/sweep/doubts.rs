@@ -1,0 +1,133 @@
+//! Why the best of a sweep may not be the best, as far as its beams show.
+
+use std::collections::BTreeMap;
+
+use prism_api::{BeamStatus, BeamView, SweepView};
+
+use super::beams::number;
+
+/// Beams that are named in one line.
+const NAMED_MAX: usize = 10;
+
+/// A line for each.
+pub(super) fn all(sweep: &SweepView) -> Vec<String> {
+    // The sweep itself tells of one thing only.
+    let unsure = unsure(sweep)
+        .filter(|(_, said)| !sweep.message.as_ref().is_some_and(|own| own.contains(said)));
+    let unsure = unsure.map(|(beam, said)| format!("beam {beam}: {said}"));
+    let all = [
+        unsure,
+        stopped_best(sweep),
+        cut_off(sweep),
+        without_effect(sweep),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// The first beam that completed and whose true value may be missing, with what its node says.
+pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, &str)> {
+    let mut counted = sweep.completed.iter().filter(|beam| counts(beam));
+    counted.find_map(|beam| {
+        Some((
+            beam.index,
+            beam.message
+                .as_deref()
+                .filter(|said| said.contains("may be missing"))?,
+        ))
+    })
+}
+
+fn counts(beam: &BeamView) -> bool {
+    matches!(beam.status, BeamStatus::Done | BeamStatus::EarlyStopped)
+}
+
+/// Beams that a budget or `finish` ended, also where the sweep has gone on since.
+fn cut_off(sweep: &SweepView) -> Option<String> {
+    let is_so = |beam: &&BeamView| {
+        counts(beam)
+            && beam
+                .message
+                .as_ref()
+                .is_some_and(|said| said.contains("was cut off"))
+    };
+    let beams: Vec<String> = sweep
+        .completed
+        .iter()
+        .filter(is_so)
+        .map(|beam| beam.index.to_string())
+        .collect();
+    let more = if beams.len() > NAMED_MAX {
+        " and more"
+    } else {
+        ""
+    };
+    (!beams.is_empty()).then(|| format!(
+        "cut off by a budget or `finish`, and so compared with less done than others: beam {}{more}; such beams do not run again, but in a new sweep (--new)",
+        beams[..beams.len().min(NAMED_MAX)].join(", ")
+    ))
+}
+
+/// Parameters by which alone no two beams differ in their value, as when they never reach the program.
+fn without_effect(sweep: &SweepView) -> Option<String> {
+    let metric = &sweep
+        .objective
+        .as_ref()
+        .filter(|_| sweep.pending.is_empty())?
+        .metric;
+    let value = |beam: &BeamView| Some(number(beam.result.as_ref()?.get(metric)?)?.to_bits());
+    let counted = sweep.completed.iter().filter(|beam| counts(beam));
+    let valued: Vec<_> = counted
+        .filter_map(|beam| Some((beam, value(beam)?)))
+        .collect();
+    let is_so = |name: &&String| {
+        let (mut first, mut is_compared) = (BTreeMap::new(), false);
+        let same = valued.iter().all(|(beam, value)| {
+            let others: Vec<String> = beam
+                .point
+                .iter()
+                .filter(|(other, _)| other != name)
+                .map(|(_, v)| v.to_string())
+                .collect();
+            let own = beam.point.get(*name);
+            let (theirs, before) = *first.entry((&beam.runner, others)).or_insert((own, *value));
+            is_compared |= theirs != own;
+            theirs == own || before == *value
+        });
+        same && is_compared
+    };
+    let all_alike = valued.len() > 1 && valued.windows(2).all(|two| two[0].1 == two[1].1);
+    let names = sweep
+        .parameters
+        .iter()
+        .filter(|name| all_alike || is_so(name));
+    let names: Vec<&str> = names.map(String::as_str).collect();
+    (!names.is_empty()).then(|| format!(
+        "{metric} is the same whatever {} is, so the best is only the first of equals; does the program get and use it ({{args}}, params.json)?",
+        names.join(" or ")
+    ))
+}
+
+/// Says so where the best was stopped while others ran to their end: models that overfit end worse than they begin.
+fn stopped_best(sweep: &SweepView) -> Option<String> {
+    let (best, objective) = (sweep.best.as_ref()?, sweep.objective.as_ref()?);
+    sweep
+        .completed
+        .iter()
+        .find(|b| b.index == best.index && b.status == BeamStatus::EarlyStopped)?;
+    let done = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status == BeamStatus::Done);
+    let valued =
+        done.filter_map(|b| Some((number(b.result.as_ref()?.get(&objective.metric)?)?, b.index)));
+    let sign = if objective.direction == "minimize" {
+        1.0
+    } else {
+        -1.0
+    };
+    let (value, beam) = valued.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
+    Some(format!(
+        "the best beam was stopped early; of those that ran to their end beam {beam} is best, with {}={value}",
+        objective.metric
+    ))
+}

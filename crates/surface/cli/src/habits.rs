@@ -2,7 +2,7 @@
 
 mod sweep;
 
-use prism_spec::{Submission, Work};
+use prism_spec::{JobSpec, Submission, Work};
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
@@ -23,6 +23,33 @@ const VARIABLES: &[(&str, &str)] = &[
 
 /// A line for each.
 pub fn doubts(submission: &Submission) -> Vec<String> {
+    [of_work(submission), of_earlier(&submission.spec)].concat()
+}
+
+/// Names in braces that begin with that of an earlier job, and stay as they are.
+fn of_earlier(spec: &JobSpec) -> Vec<String> {
+    let commands: Vec<&Vec<String>> = match &spec.work {
+        Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
+        Work::List { tasks } => tasks.iter().map(|task| &task.command).collect(),
+        Work::Sweep(sweep) => sweep.runners.iter().map(|runner| &runner.command).collect(),
+    };
+    let texts = || commands.iter().copied().flatten().chain(spec.env.values());
+    let doubt = |after: &String| {
+        let name = after.rsplit(':').next()?;
+        let open = format!("{{{name}.");
+        let mut used = texts().flat_map(|text| text.split(&open).skip(1));
+        let other = used
+            .find(|rest| !rest.starts_with("best."))?
+            .split_once('}')?
+            .0;
+        Some(format!(
+            "{open}{other}}} stays as it is: of a sweep only {open}best.NAME}} is put in"
+        ))
+    };
+    spec.after.iter().filter_map(doubt).collect()
+}
+
+fn of_work(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return spec

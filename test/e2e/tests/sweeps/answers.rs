@@ -145,7 +145,7 @@ fn a_beam_that_names_the_metric_otherwise_is_told_beside_the_best() {
             "say $X 1",
             &format!("concurrency: 1\nspace: {{x: {order}}}"),
         );
-        let said = place.ctl(&["run", &file]).expect(0);
+        let said = place.ctl(&["run", &file]).expect(3);
         let said = said.stdout + &said.stderr;
         assert!(said.contains("did you mean Acc?"), "{said}");
     }
@@ -300,13 +300,12 @@ fn a_summary_on_standard_error_and_a_parameter_without_effect_are_named() {
     let place = Place::new();
     let script = "say acc 1; say acc $X; [ $X = 2 ] || say acc 9 >&2 # $PRISM_PARAM_wd";
     let file = written(&place, script, "space: {x: [2, 3], wd: [0, 1]}");
-    let ran = place.ctl(&["run", &file, "-o", "json"]).expect(3);
-    assert!(
-        ran.stdout.contains("the 9 on standard error"),
-        "{}",
-        ran.stdout
-    );
-    for part in ["PRISM_PARAM_WD", "the same whatever wd is"] {
+    let ran = place.ctl(&["run", &file, "-o", "json"]).expect(0);
+    for part in [
+        "9 on its standard error",
+        "PRISM_PARAM_WD",
+        "the same whatever wd is",
+    ] {
         assert!(ran.stderr.contains(part), "{}", ran.stderr);
     }
 }
@@ -325,4 +324,28 @@ fn a_beam_that_a_budget_cut_off_is_still_named_after_the_sweep_went_on() {
     for said in [said("5s"), said("1h")] {
         assert!(said.contains("less done than others: beam 0;"), "{said}");
     }
+}
+
+#[test]
+fn a_beam_that_misnames_its_metric_is_named_whatever_else_was_said_and_after_an_extension() {
+    let place = Place::new();
+    let script = "case $X in 1) say acc NaN;; 2) say accuracy 9;; *) say acc $X;; esac";
+    for last in [3, 4] {
+        let file = written(
+            &place,
+            script,
+            &format!("space: {{x: {{range: [1, {last}]}}}}\nconcurrency: 1"),
+        );
+        let said = place.ctl(&["run", &file]).expect(3).stderr;
+        assert!(
+            said.contains("beam 1: it printed no acc") && said.contains("accuracy?"),
+            "{said}"
+        );
+    }
+    let next = place.write(
+        "n.yaml",
+        "job: n\nafter: [s]\ncommand: echo {s.aggregate.q}\n",
+    );
+    let next = place.ctl(&["run", &next]);
+    assert!(next.stderr.contains("stays as it is"), "{}", next.stderr);
 }

@@ -96,7 +96,7 @@ impl JobSpec {
                 old.early_stop == new.early_stop && time(self) == time(file),
             ),
             (
-                "aggregate",
+                "aggregate, which can be changed but not taken out (`aggregate: \"true\"` does nothing)",
                 old.aggregate.is_none() || new.aggregate.is_some(),
             ),
         ];

@@ -132,6 +132,6 @@ pub(super) fn passed_over(
         .or_else(|| prism_spec::last_with(errors, metric))
         .filter(differs)?;
     Some(format!(
-        "its last {metric} may be missing: the {value} on standard error does not count"
+        "the {metric} of {value} on its standard error does not count; if that is its final score, print it on standard output"
     ))
 }

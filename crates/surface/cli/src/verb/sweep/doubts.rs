@@ -9,30 +9,76 @@ use super::beams::number;
 /// Beams that are named in one line.
 const NAMED_MAX: usize = 10;
 
-/// A line for each.
+/// A line for each. The sweep's own message tells of one thing only, and not after it has gone on.
 pub(super) fn all(sweep: &SweepView) -> Vec<String> {
-    // The sweep itself tells of one thing only.
-    let unsure = unsure(sweep)
-        .filter(|(_, said)| !sweep.message.as_ref().is_some_and(|own| own.contains(said)));
-    let unsure = unsure.map(|(beam, said)| format!("beam {beam}: {said}"));
-    let all = [
-        unsure,
-        stopped_best(sweep),
-        cut_off(sweep),
-        without_effect(sweep),
+    let of_beams = [
+        unsure(sweep),
+        without_value(sweep),
+        said_of(sweep, "does not count"),
     ];
-    all.into_iter().flatten().collect()
+    let is_new = |(beam, _): &(u32, String)| {
+        let told = [format!("beam {beam} "), format!("task {beam}:")];
+        let own = sweep.message.as_deref().unwrap_or_default();
+        !told.iter().any(|named| own.contains(named))
+    };
+    let of_beams: BTreeMap<u32, String> = of_beams
+        .into_iter()
+        .rev()
+        .flatten()
+        .filter(is_new)
+        .collect();
+    let of_beams = of_beams
+        .into_iter()
+        .map(|(beam, said)| format!("beam {beam}: {said}"));
+    let others = [stopped_best(sweep), cut_off(sweep), without_effect(sweep)];
+    of_beams.chain(others.into_iter().flatten()).collect()
 }
 
-/// The first beam that completed and whose true value may be missing, with what its node says.
-pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, &str)> {
+/// The first beam that may have a value which was not counted, and why.
+pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
+    let metric = &sweep.objective.as_ref()?.metric;
+    let misnamed = |beam: &BeamView| {
+        let result = beam
+            .result
+            .as_ref()
+            .filter(|result| result.get(metric).is_none())?;
+        let near = prism_spec::nearest_metric(metric, result)?;
+        Some((
+            beam.index,
+            format!("it printed no {metric}, and cannot be best; did you mean {near}?"),
+        ))
+    };
+    let mut done = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status == BeamStatus::Done);
+    said_of(sweep, "may be missing").or_else(|| done.find_map(misnamed))
+}
+
+/// The first beam that ran to its end and has nothing for the objective, or what is neither a number nor NaN.
+fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
+    let metric = &sweep.objective.as_ref()?.metric;
+    let mut done = sweep
+        .completed
+        .iter()
+        .filter(|beam| beam.status == BeamStatus::Done);
+    done.find_map(|beam| {
+        let why = match beam.result.as_ref().and_then(|result| result.get(metric)) {
+            None => format!("it printed no {metric}"),
+            Some(value) if value.is_null() || number(value).is_some() => return None,
+            Some(_) => format!("its {metric} is no number"),
+        };
+        Some((beam.index, format!("{why}, so it cannot be best")))
+    })
+}
+
+/// The first beam that counts and of which its node says something with these words.
+fn said_of(sweep: &SweepView, words: &str) -> Option<(u32, String)> {
     let mut counted = sweep.completed.iter().filter(|beam| counts(beam));
     counted.find_map(|beam| {
         Some((
             beam.index,
-            beam.message
-                .as_deref()
-                .filter(|said| said.contains("may be missing"))?,
+            beam.message.clone().filter(|said| said.contains(words))?,
         ))
     })
 }

@@ -521,8 +521,12 @@ fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool), String> {
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let address: Option<SocketAddr> = rest.trim_end_matches('/').parse().ok();
     let Some(address) = address.filter(|_| matches!(scheme, "" | "http" | "https")) else {
+        let from = match std::env::var("PRISM_API").is_ok_and(|set| set == text) {
+            true => "PRISM_API, which for prismd is where to listen",
+            false => "--api",
+        };
         return Err(format!(
-            "--api: {text:?} is not an address: expected one such as 127.0.0.1:8008, 0.0.0.0:8008 or https://[::1]:8008"
+            "{from}: {text:?} is not an address: expected one such as 127.0.0.1:8008, 0.0.0.0:8008 or https://[::1]:8008"
         ));
     };
     let open = !address.ip().is_loopback();

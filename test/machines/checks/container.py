@@ -37,6 +37,9 @@ def packages():
     run(f"export {own}; site=$(python3 -m site --user-site); mkdir -p $site modules; touch $site/installed.py modules/named.py")
     command = "python3 -c 'import installed, named'"
     run(f"{own} prismctl run --local -- {command}")
+    run(f"{own} prismctl run --local --env PATH -- {command}")
+    said = run(f"export {own}; touch ~/.model; prismctl run --local -- 'cat ~/.model'", status=1)
+    run(f"export {own}; prismctl run --local {re.findall('--volume [^ ]+', ' '.join(said.split()))[0]} -- 'cat ~/.model'")
     with open("none.yaml", "w", encoding="utf-8") as file:
         json.dump({"job": "none", "isolation": "none", "command": command}, file)
     run(f"{own} prismctl run --local none.yaml")

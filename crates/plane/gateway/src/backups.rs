@@ -18,6 +18,7 @@ use tokio::sync::Mutex;
 
 use crate::app::App;
 use crate::ask::Ask;
+use crate::config::DiskRoom;
 use crate::refuse::{Answered, Refusal};
 use crate::stream::Sink;
 use crate::{answer, stream};
@@ -73,7 +74,12 @@ pub(crate) async fn act(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 }
 
 async fn backup(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let dir = app.config.spool.clone();
+    // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
+    let room = app.config.disk.as_ref().map(|gauge| gauge.read());
+    let dir = match room {
+        Some(DiskRoom::Low(_)) => "/dev/shm".into(),
+        _ => app.config.spool.clone(),
+    };
     let sink = blocking(move || Ok(BufWriter::new(nameless(&dir)?))).await?;
     let (summary, sink) = app.control.backup(sink, &app.config.version).await?;
     let file = blocking(move || {

@@ -347,7 +347,7 @@ pub(crate) fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
     Err(refusal)
 }
 
-/// Whether an operation brings new work or new data.
+/// Whether an operation brings new work or new data. A backup and a join token are ways out of a full disk.
 fn adds(op: Op) -> bool {
     matches!(
         op,
@@ -361,9 +361,7 @@ fn adds(op: Op) -> bool {
             | Op::ArchivePut
             | Op::TokenCreate
             | Op::CaIssue
-            | Op::JoinTokenCreate
             | Op::NamespacePut
-            | Op::ClusterBackup
             | Op::ClusterRestore
     )
 }

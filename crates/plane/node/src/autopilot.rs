@@ -64,19 +64,6 @@ fn kept(sight: &Sight, one: &Seen) -> Option<String> {
     let Some(gone) = one.gone else {
         return Some("gossip does not say that it is gone".to_owned());
     };
-    let both = gone.min(one.silent);
-    if both < limit {
-        let (both, limit) = (text(both), text(limit));
-        return Some(format!(
-            "it is gone for {both}, and is taken out after {limit}"
-        ));
-    }
-    if sight.leads < limit {
-        let (leads, limit) = (text(sight.leads), text(limit));
-        return Some(format!(
-            "the leader leads for {leads} only, and takes nobody out before {limit}"
-        ));
-    }
     if !sight.settled {
         return Some("the servers of the cluster are being changed".to_owned());
     }
@@ -94,6 +81,19 @@ fn kept(sight: &Sight, one: &Seen) -> Option<String> {
     // One that does not vote counts for nothing, but its end is decided as everything is.
     if up < voters / 2 + 1 {
         return Some(format!("only {up} of {voters} servers are there"));
+    }
+    let both = gone.min(one.silent);
+    if both < limit {
+        let (both, limit) = (text(both), text(limit));
+        return Some(format!(
+            "it is gone for {both}, and is taken out after {limit}"
+        ));
+    }
+    if sight.leads < limit {
+        let (leads, limit) = (text(sight.leads), text(limit));
+        return Some(format!(
+            "the leader leads for {leads} only, and takes nobody out before {limit}"
+        ));
     }
     None
 }

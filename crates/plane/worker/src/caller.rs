@@ -70,10 +70,7 @@ fn from_anywhere(name: &str, value: String) -> String {
 pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
     let own = |name: &str| std::env::var(name).ok();
     let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
-    let Some(path) = env.iter_mut().find(|pair| usual(pair)) else {
-        return env;
-    };
-    if let Some(own) = own("PATH") {
+    if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(own("PATH")) {
         path.1 = from_anywhere("PATH", own);
     }
     let in_home = |folder: &str| {

@@ -9,6 +9,7 @@ use prism_spec::{ImageRef, IsolationSpec, JobSpec};
 use prism_types::TaskState;
 
 use crate::listing::pages;
+use crate::output::text::quoted;
 use crate::output::{Out, human};
 use crate::server::{Server, typed};
 use crate::unsent::{NO_FILE, Origin};
@@ -148,6 +149,34 @@ fn note_missing_of(
     {
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
+    note_of_shell(spec, message, out);
+    if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
+        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+    }
+    if !is_plain {
+        note_of_sandbox(spec, message, out);
+    }
+}
+
+/// What this shell has by its home and its variables.
+fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
+    let said = |list| message.is_some_and(|message| says(message, list));
+    let libraries = "LD_LIBRARY_PATH";
+    if said(&["cannot open shared object file"])
+        && std::env::var_os(libraries).is_some()
+        && !spec.env.contains_key(libraries)
+    {
+        out.note("your shell finds libraries by a variable: pass it on with --env LD_LIBRARY_PATH");
+    }
+    if let Some(path) = message
+        .zip(std::env::home_dir())
+        .and_then(|(message, home)| in_home(message, &home))
+    {
+        let volume = quoted(&format!("~/{path}:{path}"));
+        out.note(&format!(
+            "a task has a home of its own, without your ~/{path}: show it with --volume {volume}"
+        ));
+    }
     if said(&["dubious ownership"]) {
         out.note("a task has a home of its own, without your settings of git: write git -c safe.directory='*' …");
     }
@@ -160,12 +189,13 @@ fn note_missing_of(
             program.display()
         ));
     }
-    if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
-        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
-    }
-    if !is_plain {
-        note_of_sandbox(spec, message, out);
-    }
+}
+
+/// What a task missed in its own home, which ends with `/work`, and is in this one.
+fn in_home<'m>(message: &'m str, home: &Path) -> Option<&'m str> {
+    let words = message.split(|c: char| c.is_whitespace() || "'\"`:;,()".contains(c));
+    let mut paths = words.filter_map(|word| Some(word.rsplit_once("/work/")?.1));
+    paths.find(|path| says(message, NO_FILE) && !path.is_empty() && home.join(path).exists())
 }
 
 /// What only a sandbox lacks.
@@ -251,8 +281,9 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     if !message.contains("program not found: ")
         && let Some(path) = unseen(message)
     {
+        let volume = quoted(&format!("{path}:{path}"));
         return Some(format!(
-            "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {path}:{path} \
+            "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {volume} \
              (`volumes` in a job file), or run the job with --isolation none (`isolation: none`); a server allows both with --allow-plain"
         ));
     }
@@ -308,8 +339,9 @@ fn shown_to_tasks(program: &Path) -> String {
         .and_then(Path::parent)
         .filter(|dir| dir.parent().is_some() && Some(*dir) != std::env::home_dir().as_deref());
     let folder = prefix.unwrap_or(program).display();
+    let volume = quoted(&format!("{folder}:{folder}:ro"));
     format!(
-        "to run {shown}, name it in full and show it to tasks with --volume {folder}:{folder}:ro, or use `isolation: none`; a server allows both with --allow-plain"
+        "to run {shown}, name it in full and show it to tasks with --volume {volume}, or use `isolation: none`; a server allows both with --allow-plain"
     )
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::exit::Failure;
 use crate::output::Out;
+use crate::output::text::quoted;
 use crate::{spec_file, volumes};
 
 /// Endings of scripts, and what runs those without a first line that says so; for the others the job knows it.
@@ -166,8 +167,8 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
     }
     if !unsent.is_empty() {
         let flag = |path: &String| match crate::unsent::environment_of(Path::new("."), path) {
-            Some(folder) => format!("--volume {folder}"),
-            None => format!("--file {path}"),
+            Some(folder) => format!("--volume {}", quoted(folder)),
+            None => format!("--file {}", quoted(path)),
         };
         let flags: Vec<String> = unsent.iter().map(flag).collect();
         out.note(&format!(

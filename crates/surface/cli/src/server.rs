@@ -74,7 +74,7 @@ impl Server {
                 use std::io::Write;
                 let _nobody_reads = writeln!(
                     std::io::stderr(),
-                    "{address} is away; waiting up to 10 minutes for it"
+                    "{address} is away, or has no leader; waiting up to 10 minutes for it"
                 );
             });
         }
@@ -157,6 +157,9 @@ impl Server {
             },
             Reason::Unauthenticated if self.target.may_be_gone() => {
                 "start the node of the context dev again with `prismd dev`: it makes a new token".to_owned()
+            }
+            Reason::Unauthenticated if std::env::var_os("PRISM_TOKEN").is_some_and(|t| !t.is_empty()) => {
+                "this is the token of PRISM_TOKEN, which counts above that of a context: unset it, or have an administrator make one with `prismctl token create NAME`".to_owned()
             }
             Reason::Unauthenticated => {
                 "give a token in PRISM_TOKEN; an administrator makes one with `prismctl token create NAME`".to_owned()

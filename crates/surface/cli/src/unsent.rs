@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{JobSpec, TASK_DIR, Work};
 
+use crate::output::text::quoted;
 use crate::script_file::beneath_here;
 use crate::volumes;
 
@@ -112,8 +113,12 @@ impl Origin {
         };
         let in_file = format!("in `files` of the job file: files: [{path}]");
         let flag = match self.has_file != Some(true) && go_to != Path::new(".") {
-            true => format!("go to {} and add --file {path}", go_to.display()),
-            false => format!("--file {path}"),
+            true => format!(
+                "go to {} and add --file {}",
+                quoted(&go_to.to_string_lossy()),
+                quoted(&path)
+            ),
+            false => format!("--file {}", quoted(&path)),
         };
         let way = match self.has_file {
             Some(true) => in_file,
@@ -126,14 +131,20 @@ impl Origin {
         let to_write = folder.map_or(String::new(), |folder| {
             format!("; for a task that writes there: {}", self.volume(folder))
         });
-        Some(format!("{path} is here but was not sent: {way}{to_write}"))
+        let of_list = folder.filter(|_| matches!(spec.work, Work::Map { .. }));
+        let for_all = of_list.map_or(String::new(), |folder| {
+            format!("; for all items, all of {folder}")
+        });
+        Some(format!(
+            "{path} is here but was not sent: {way}{for_all}{to_write}"
+        ))
     }
 
     /// How a folder is shown to tasks itself.
     fn volume(&self, folder: &str) -> String {
         match self.has_file {
             Some(true) => format!("volumes: [{folder}]"),
-            _ => format!("--volume {folder}"),
+            _ => format!("--volume {}", quoted(folder)),
         }
     }
 

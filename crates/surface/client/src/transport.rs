@@ -50,6 +50,8 @@ struct Inner {
     timeout: Duration,
     /// Whether this server has ever answered: a refused connection is then a restart, not a wrong address.
     met: AtomicBool,
+    /// Whether it has answered with a success: then this client is in the middle of something, such as a wait.
+    served: AtomicBool,
 }
 
 /// What to list.
@@ -245,6 +247,7 @@ impl Client {
                 authorization,
                 timeout,
                 met: AtomicBool::new(false),
+                served: AtomicBool::new(false),
             }),
         })
     }
@@ -314,7 +317,10 @@ impl Client {
             let left = deadline.saturating_duration_since(Instant::now());
             let tried = tokio::time::timeout(left, self.tried(&call)).await;
             let (error, again) = match tried {
-                Ok(Ok(response)) => return Ok(response),
+                Ok(Ok(response)) => {
+                    self.inner.served.store(true, Ordering::Relaxed);
+                    return Ok(response);
+                }
                 Ok(Err(ended)) => ended,
                 Err(_) => (self.out_of_time(&call, refused.take()), false),
             };
@@ -326,6 +332,7 @@ impl Client {
             // Before a last try that could use up the time with connecting, or with waiting for a leader.
             if again
                 && !matches!(error, ClientError::Api { status: 429, .. })
+                && self.inner.served.load(Ordering::Relaxed)
                 && Instant::now() + pause + 2 * CONNECT_MAX >= deadline
                 && let Some((more, tell)) = outage.take()
             {

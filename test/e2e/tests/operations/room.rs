@@ -56,3 +56,13 @@ fn data_on_a_read_only_file_system_is_nobody_elses() {
 fails 'Read-only file system' unshare -m sh -c 'mount --bind -o ro s1/data s1/data; exec prismd --data-dir=s1/data'"#,
     );
 }
+
+#[test]
+fn a_server_whose_disk_is_full_gives_its_backup() {
+    as_root(
+        r#"mkdir -p s1/data; echo 'mount -t tmpfs -o size=100m none s1/data && exec "$@"' > small
+limited='unshare -m sh small' first; works s1
+ends 1 cp /dev/zero "/proc/${pid[s1]}/root$PWD/s1/data/core"; soon fails 'free space' submit s1 -- true
+echo 'a long passphrase of many words' > phrase; on s1 backup --passphrase-file phrase kept; test -s kept; crash s1"#,
+    );
+}

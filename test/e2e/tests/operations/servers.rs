@@ -115,7 +115,7 @@ soon grep "is not reached.*$wrong" s1.log; says "not reach s2 at $wrong" bash -c
 fn without_a_leader_a_read_says_so_when_its_time_runs_out() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls; crash s2
-soon fails 'no server leads' on s1 job ls"#,
+unset PRISM_TIMEOUT; soon fails 'no server leads' on s1 job ls"#,
     );
 }
 

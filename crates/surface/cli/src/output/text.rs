@@ -137,6 +137,16 @@ pub fn page(markdown: &str, columns: usize) -> String {
     filled.map(|part| part + "\n").collect()
 }
 
+/// A word as a shell takes it whole.
+pub fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

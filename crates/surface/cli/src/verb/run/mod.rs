@@ -25,6 +25,7 @@ use sha2::{Digest, Sha256};
 use super::job::{self, WhatArgs, interruptible};
 use crate::dirs;
 use crate::exit::{Done, Exit, Failure};
+use crate::output::text::quoted;
 use crate::output::{Out, human};
 use crate::server::Server;
 use crate::settings::Globals;
@@ -357,15 +358,6 @@ fn command_line() -> impl Iterator<Item = String> {
 fn resume_command(args: impl Iterator<Item = String>) -> String {
     let words = args.filter(|a| a != "--new").map(|a| quoted(&a));
     words.collect::<Vec<_>>().join(" ")
-}
-
-fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', "'\\''"))
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ words! {
         Done = "done",
         /// Given up by the sweep's rule; its last metrics are its result.
         EarlyStopped = "early_stopped",
+        /// Completed, and cannot be best: in Hyperband or a population its point failed or had no value in a longer run.
+        Withdrawn = "withdrawn",
         /// Failed for good.
         Failed = "failed",
         /// Ended by request.

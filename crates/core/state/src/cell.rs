@@ -28,6 +28,11 @@ pub struct Cell {
 const NOWHERE: u64 = u64::MAX;
 
 impl Cell {
+    /// Whether it came to an end of its own, and was not cancelled.
+    pub(crate) fn has_run(self) -> bool {
+        matches!(self.state, TaskState::Completed | TaskState::Failed)
+    }
+
     /// A task nobody has touched.
     pub const UNTOUCHED: Self = Self {
         state: TaskState::Queued,

@@ -2,7 +2,7 @@
 //!
 //! The indexes follow from the blocks and are never stored. Only `apply` changes a job; views and `decide` read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::{BeamRow, Chosen, JobSpec};
@@ -93,6 +93,23 @@ impl Job {
     /// What a search that learns has chosen for a beam.
     pub fn chosen(&self, index: u32) -> Option<&Chosen> {
         self.sweep()?.beam(index)?.chosen.as_ref()
+    }
+
+    /// The beams that cannot be best, as their point has no value in a longer run.
+    pub fn withdrawn(&self) -> BTreeSet<u32> {
+        let Some((work, sweep)) = self
+            .spec
+            .sweep()
+            .filter(|w| w.has_stages())
+            .zip(self.sweep())
+        else {
+            return BTreeSet::new();
+        };
+        let beams = sweep.beams().iter();
+        let chosen = beams.filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)));
+        work.withdrawn(&chosen.collect(), |index| {
+            self.cell(index).is_some_and(Cell::has_run)
+        })
     }
 
     /// The best beam so far, with its point.

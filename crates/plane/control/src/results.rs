@@ -73,6 +73,10 @@ pub fn sweep_rows(
         let Some(sweep) = spec.sweep() else {
             return Ok(Vec::new());
         };
+        let withdrawn = control
+            .read(|s| s.job(job).map(|j| j.withdrawn()))
+            .await
+            .unwrap_or_default();
         let mut rows = Vec::new();
         let mut cursor = None;
         loop {
@@ -90,7 +94,11 @@ pub fn sweep_rows(
                     continue;
                 };
                 rows.push(BeamRow {
-                    status: beam_status(&record).to_owned(),
+                    status: match withdrawn.contains(&record.index) {
+                        true => "withdrawn",
+                        false => beam_status(&record),
+                    }
+                    .to_owned(),
                     reason: record.reason.map(|r| r.as_str().to_owned()),
                     result: record.result.filter(|text| prism_spec::is_json(text)),
                     ..row

@@ -349,3 +349,49 @@ fn a_beam_that_misnames_its_metric_is_named_whatever_else_was_said_and_after_an_
     let next = place.ctl(&["run", &next]);
     assert!(next.stderr.contains("stays as it is"), "{}", next.stderr);
 }
+
+#[test]
+fn a_member_that_diverges_later_is_withdrawn_for_the_table_and_the_aggregate_alike() {
+    let place = Place::new();
+    let script = "[ $X$PRISM_PARAM_GENERATION = 92 ] && X=NaN; say acc $X";
+    let more = "space: {x: {range: [1, 9]}}\nvolumes: [saved]\ncheckpoints: saved
+search: {population: {size: 4, generations: 2, mutate: [x]}, list: [{x: 9}, {x: 3}, {x: 2}, {x: 1}]}
+aggregate: 'grep -q withdrawn results.json # {x}'";
+    place.write("saved/empty", "");
+    let ran = place
+        .ctl(&["run", &written(&place, script, more), "-o", "json"])
+        .expect(0);
+    assert!(
+        ran.stderr.contains("stay as they are in the aggregate"),
+        "{}",
+        ran.stderr
+    );
+    let sweep = ran.json();
+    assert_eq!(sweep["completed"][0]["status"], "withdrawn");
+    assert_ne!(sweep["best"]["point"]["x"], 9);
+}
+
+#[test]
+fn a_best_among_those_that_a_diverging_beam_had_stopped_is_doubted() {
+    let place = Place::new();
+    place.write("meet/empty", "");
+    let script = "if [ $X = 2 ]; then for _ in $(seq 64); do say acc 2; done; touch meet/first; until [ -e meet/stopped ]; do sleep 0.1; done; say acc NaN
+else trap 'touch meet/stopped; exit' TERM; until [ -e meet/first ]; do sleep 0.1; done; for _ in $(seq 64); do say acc 1; sleep 0.5; done; fi";
+    let more = "space: {x: [1, 2]}\nvolumes: [meet]\nearly_stop: {halving: {rounds: 7}}";
+    let said = place
+        .ctl(&["run", &written(&place, script, more)])
+        .expect(3)
+        .stderr;
+    assert!(
+        said.contains("no beam ran to its end with a value"),
+        "{said}"
+    );
+}
+
+#[test]
+fn waiting_for_a_sweep_without_a_best_ends_as_running_it_does() {
+    let server = Server::start();
+    let file = written(&server.place, "say other 1", "");
+    server.ctl(&["job", "submit", &file]).expect(0);
+    server.ctl(&["job", "wait", "s"]).expect(3);
+}

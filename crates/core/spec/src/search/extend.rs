@@ -258,8 +258,8 @@ fn is_same_method(was: &Plan, is: &Plan) -> bool {
     }
 }
 
-/// Whether a search that learns is the same one, only longer.
-fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+/// Whether two files have one method with the same settings, and the same first points.
+fn same_search(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let (was, is) = (plan_of(old), plan_of(new));
     let same = is_same_method(&was, &is);
     let (listed, lists) = (given(&was), given(&is));
@@ -282,6 +282,13 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     if !same {
         return Err("the file has another search: one that learns goes on only from itself; as a new sweep it can begin with the best points so far in its `list`".to_owned());
     }
+    Ok(())
+}
+
+/// Whether a search that learns is the same one, only longer.
+fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+    same_search(old, new, keep)?;
+    let (was, is) = (plan_of(old), plan_of(new));
     if is.point_count() < was.point_count() - was.added {
         return Err(format!(
             "its search counts the {} beams that the sweep has, and asks for fewer",

@@ -8,6 +8,7 @@ mod hyperband;
 mod listing;
 mod population;
 mod tpe;
+mod withdrawn;
 
 pub use choose::{Chooser, Chosen};
 pub use conditions::Condition;

@@ -1,21 +1,13 @@
-//! In Hyperband a point runs several times, each time for longer. One that then diverges or fails cannot win with what it had before.
+//! The best of a search whose points run again for longer: not one that is [withdrawn](prism_spec::SweepWork::withdrawn).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use prism_spec::{Chosen, METRIC_LINE_MAX, Method, Objective, SweepWork};
-use prism_types::TaskState;
+use prism_spec::{Chosen, METRIC_LINE_MAX, Objective, SweepWork};
 use serde_json::json;
 
 use super::job_draft::JobDraft;
 use crate::sweep::compare;
-use crate::{Best, ResultRecord};
-
-/// Whether beams of a sweep go on with the points of others as they are.
-pub(super) fn repeats_points(sweep: &SweepWork) -> bool {
-    sweep
-        .plan()
-        .is_some_and(|plan| matches!(plan.method, Method::Hyperband(_)))
-}
+use crate::{Best, Cell, ResultRecord};
 
 /// Keeps the result of a beam with a value at hand, as it may come to be best later. Of a long one that value alone.
 pub(super) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
@@ -24,7 +16,12 @@ pub(super) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
 }
 
 /// Chooses the best anew after a beam has ended that went on from another: well, after it had failed before, or without a value.
-pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32) {
+pub(super) fn withdraw(
+    job: &mut JobDraft<'_>,
+    sweep: &SweepWork,
+    objective: &Objective,
+    index: u32,
+) {
     if job
         .beam(index)
         .and_then(|beam| beam.chosen.as_ref()?.parent)
@@ -37,16 +34,7 @@ pub(super) fn withdraw(job: &mut JobDraft<'_>, objective: &Objective, index: u32
     let chosen: BTreeMap<u32, &Chosen> = beams
         .filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)))
         .collect();
-    let parent = |index: &u32| chosen.get(index)?.parent;
-    let shorter = |index: u32| std::iter::successors(parent(&index), parent);
-    let is_over = |index: u32| {
-        job.cell(index)
-            .is_some_and(|cell| matches!(cell.state, TaskState::Completed | TaskState::Failed))
-    };
-    let without = chosen
-        .iter()
-        .filter(|(index, beam)| beam.value.is_none() && is_over(**index));
-    let out: BTreeSet<u32> = without.flat_map(|(index, _)| shorter(*index)).collect();
+    let out = sweep.withdrawn(&chosen, |index| job.cell(index).is_some_and(Cell::has_run));
     let left = chosen.iter().filter(|(index, _)| !out.contains(index));
     let next = left
         .filter_map(|(index, beam)| Some((*index, beam.value?)))

@@ -26,10 +26,10 @@ const NAMED_MAX: usize = 8;
 pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     count(d, id, record);
     if let Some(job) = d.job(id)
-        && let Some(sweep) = job.job.spec.sweep().filter(|s| diverged::repeats_points(s))
+        && let Some(sweep) = job.job.spec.sweep().filter(|s| s.has_stages())
         && let Some(objective) = &sweep.objective
     {
-        diverged::withdraw(job, objective, record.index);
+        diverged::withdraw(job, sweep, objective, record.index);
     }
 }
 
@@ -60,7 +60,7 @@ fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
         {
             chosen.value = Some(value);
         }
-        if diverged::repeats_points(sweep) {
+        if sweep.has_stages() {
             diverged::keep(job, record);
         }
         let result = Arc::clone(result);

@@ -199,14 +199,16 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
     // Others go on from its checkpoint, which it may write only at its end.
     let spec = &job.job.spec;
     let is_half = spec.checkpoints.is_some() && spec.sweep().is_some_and(|s| s.has_stages());
-    if job
+    let why = match job
         .sweep()
         .is_some_and(|sweep| sweep.finish == crate::Finish::Now)
     {
-        let detail = &mut record.report.detail;
-        let between = if detail.is_empty() { "" } else { "; " };
-        *detail = format!("it was cut off when its sweep finished{between}{detail}");
-    }
+        true => "it was cut off when its sweep finished",
+        false => "it lagged behind others",
+    };
+    let detail = &mut record.report.detail;
+    let between = if detail.is_empty() { "" } else { "; " };
+    *detail = format!("{why}{between}{detail}");
     let (state, reason) = match record.result.as_ref().filter(|_| !is_half) {
         Some(_) => (TaskState::Completed, Reason::EarlyStopped),
         None => (TaskState::Cancelled, Reason::Cancelled),

@@ -1,11 +1,11 @@
 //! A sweep with all its beams, written while it is sent: there may be a million, and a result has up to 64 KiB. Points and results are sent as
 //! the text that they are, so that no number is changed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prism_api::{AggregateView, BeamView, PendingBeam, RunnerOutput, SweepView};
+use prism_api::{AggregateView, BeamStatus, BeamView, PendingBeam, RunnerOutput, SweepView};
 use prism_spec::{BeamRow, Columns, JobSpec};
 use prism_state::{BLOCK, Job, ResultRecord};
 use prism_types::{JobId, Reason};
@@ -29,6 +29,7 @@ pub(super) struct Beams {
     id: JobId,
     spec: Arc<JobSpec>,
     tasks: u32,
+    withdrawn: Arc<BTreeSet<u32>>,
     next: u32,
     read: VecDeque<Found>,
 }
@@ -49,6 +50,7 @@ impl Beams {
             id: job.id(),
             spec: Arc::clone(job.spec()),
             tasks: job.record().tasks,
+            withdrawn: Arc::new(job.withdrawn()),
             next: 0,
             read: VecDeque::new(),
         }
@@ -90,6 +92,13 @@ impl Beams {
         Ok(())
     }
 
+    fn status(&self, found: &Found) -> Option<BeamStatus> {
+        match self.withdrawn.contains(&found.row.task.index) {
+            true => Some(BeamStatus::Withdrawn),
+            false => status_of(&found.row),
+        }
+    }
+
     /// A beam that is over, as clients see it.
     fn completed(&self, found: &Found) -> Option<String> {
         let BeamRow {
@@ -104,7 +113,7 @@ impl Beams {
             point: Map::new(),
             runner,
             parent: found.row.chosen.as_ref().and_then(|chosen| chosen.parent),
-            status: status_of(&found.row)?,
+            status: self.status(found)?,
             result: None,
             reason: found.row.task.reason,
             message: found.record.as_ref().and_then(tasks::message),
@@ -154,7 +163,7 @@ impl Beams {
 
     fn row(&self, found: &Found) -> Option<BeamRow> {
         Some(BeamRow {
-            status: status_of(&found.row)?.to_string(),
+            status: self.status(found)?.to_string(),
             reason: found.row.task.reason.map(|reason| reason.to_string()),
             result: found.result.clone(),
             ..found.row.beam(&self.spec)?

@@ -11,6 +11,7 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
     if all.is_empty() {
         all.extend(unused(submission, sweep, &line));
     }
+    all.extend(in_aggregate(spec, sweep));
     if line.contains(" | ") && !line.contains("pipefail") {
         all.push("a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
     }
@@ -50,6 +51,18 @@ fn unused(submission: &Submission, sweep: &SweepWork, line: &str) -> Option<Stri
         "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or PRISM_PARAM_{}",
         names.join(", "),
         capitals(first)
+    ))
+}
+
+/// Names in braces in the command of the aggregate, which has no point.
+fn in_aggregate(spec: &JobSpec, sweep: &SweepWork) -> Option<String> {
+    let line = sweep.aggregate.as_ref()?.command.join(" ");
+    let of_best = ["{best.".to_owned(), format!("{{{}.best.", spec.name)];
+    let is_used = of_best.iter().any(|open| line.contains(open))
+        || sweep.parameters().iter().any(|name| is_passed(&line, name));
+    is_used.then(|| format!(
+        "names in braces stay as they are in the aggregate's command: it reads results.json, and a job with `after: [{0}]` can have {{{0}.best.NAME}}",
+        spec.name
     ))
 }
 

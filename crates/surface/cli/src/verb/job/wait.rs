@@ -161,6 +161,10 @@ async fn wait(
             note_missing(server, &id, &spec, origin, out).await;
         }
     }
+    if answer["kind"] == "sweep" && ended(over.status) == Exit::Ok {
+        let sweep = server.ask(Ask::new(Op::SweepGet).at(&*id)).await?;
+        return Ok(crate::verb::sweep::ended(&typed(&sweep)?));
+    }
     Ok(ended(over.status))
 }
 

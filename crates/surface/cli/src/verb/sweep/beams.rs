@@ -70,7 +70,7 @@ impl Row<'_> {
         match self.over.map(|beam| beam.status) {
             Some(BeamStatus::Done | BeamStatus::EarlyStopped) => 0,
             None => 1,
-            Some(BeamStatus::Failed | BeamStatus::Cancelled) => 2,
+            Some(BeamStatus::Withdrawn | BeamStatus::Failed | BeamStatus::Cancelled) => 2,
         }
     }
 

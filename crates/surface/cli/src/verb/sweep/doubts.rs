@@ -30,7 +30,12 @@ pub(super) fn all(sweep: &SweepView) -> Vec<String> {
     let of_beams = of_beams
         .into_iter()
         .map(|(beam, said)| format!("beam {beam}: {said}"));
-    let others = [stopped_best(sweep), cut_off(sweep), without_effect(sweep)];
+    let others = [
+        stopped_best(sweep),
+        none_came_through(sweep),
+        cut_off(sweep),
+        without_effect(sweep),
+    ];
     of_beams.chain(others.into_iter().flatten()).collect()
 }
 
@@ -150,6 +155,30 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
     (!names.is_empty()).then(|| format!(
         "{metric} is the same whatever {} is, so the best is only the first of equals; does the program get and use it ({{args}}, params.json)?",
         names.join(" or ")
+    ))
+}
+
+/// Says so where all that an early stop let go on diverged or failed afterwards: the best is one that it had given up.
+pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
+    let (best, metric) = (sweep.best.as_ref()?, &sweep.objective.as_ref()?.metric);
+    let has_lagged = |beam: &BeamView| {
+        beam.message
+            .as_ref()
+            .is_some_and(|said| said.contains("lagged behind"))
+    };
+    let has_value = |beam: &BeamView| {
+        beam.result
+            .as_ref()
+            .and_then(|r| number(r.get(metric)?))
+            .is_some()
+    };
+    let mut valued = sweep
+        .completed
+        .iter()
+        .filter(|beam| counts(beam) && has_value(beam));
+    (sweep.pending.is_empty() && valued.all(has_lagged)).then(|| format!(
+        "no beam ran to its end with a value: those that had the others stopped diverged or failed afterwards, and beam {} is best only of those that were stopped; run it anew without their points, or with a later `first`",
+        best.index
     ))
 }
 

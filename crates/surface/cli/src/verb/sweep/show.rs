@@ -131,6 +131,10 @@ pub(super) fn counted(sweep: &SweepView) -> String {
             "diverged or without a value",
         ),
         (ended(BeamStatus::EarlyStopped), "stopped early"),
+        (
+            ended(BeamStatus::Withdrawn),
+            "withdrawn for what came of their longer runs",
+        ),
         (ended(BeamStatus::Failed), "failed"),
         (ended(BeamStatus::Cancelled), "cancelled"),
         (
@@ -151,7 +155,7 @@ pub(super) fn counted(sweep: &SweepView) -> String {
 
 /// The exit code that goes with how a sweep ended. A beam that was given up early by rule is no failure.
 pub fn ended(sweep: &SweepView) -> Exit {
-    let well = |s: &BeamStatus| matches!(s, BeamStatus::Done | BeamStatus::EarlyStopped);
+    let well = |s: &BeamStatus| !matches!(s, BeamStatus::Failed | BeamStatus::Cancelled);
     let counted = sweep.counts.failed + sweep.counts.cancelled == 0;
     let all_well = (!sweep.truncated || counted)
         && sweep.pending.is_empty()
@@ -163,7 +167,11 @@ pub fn ended(sweep: &SweepView) -> Exit {
     match job::ended(sweep.status) {
         // It was asked which is best.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
-        Exit::Ok if doubts::unsure(sweep).is_some() => Exit::Partial,
+        Exit::Ok
+            if doubts::unsure(sweep).is_some() || doubts::none_came_through(sweep).is_some() =>
+        {
+            Exit::Partial
+        }
         Exit::Partial if all_well => Exit::Ok,
         other => other,
     }

@@ -82,14 +82,14 @@ impl JobSpec {
                 names(old) == names(new),
             ),
             ("script or command", old.runners == new.runners),
-            ("files", self.files == file.files),
+            ("files", are_same(&self.files, &file.files)),
             ("env", self.env == file.env),
             ("task", self.task == file.task),
             ("image", self.image == file.image),
             ("isolation", self.isolation == file.isolation),
-            ("volumes", self.volumes == file.volumes),
+            ("volumes", are_same(&self.volumes, &file.volumes)),
             ("checkpoints", self.checkpoints == file.checkpoints),
-            ("after", self.after == file.after),
+            ("after", are_same(&self.after, &file.after)),
             ("objective", old.objective == new.objective),
             (
                 "early_stop",
@@ -208,6 +208,14 @@ impl JobSpec {
             ..file.clone()
         })
     }
+}
+
+/// Whether two lists have the same, in whatever order.
+fn are_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one == other
+        || one.len() == other.len()
+            && one.iter().all(|each| other.contains(each))
+            && other.iter().all(|each| one.contains(each))
 }
 
 fn plan_of(work: &SweepWork) -> Plan {

@@ -198,7 +198,15 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
     record.result = record.result.or(line.filter(|line| !line.is_empty()));
     // Others go on from its checkpoint, which it may write only at its end.
     let spec = &job.job.spec;
-    let is_half = spec.checkpoints.is_some() && spec.sweep().is_some_and(|s| s.has_stages());
+    let stages = spec.sweep().filter(|sweep| sweep.has_stages());
+    // Or it would count as one that diverged, and take its shorter runs with it.
+    let lacks_value = stages
+        .and_then(|sweep| sweep.objective.as_ref())
+        .zip(record.result.as_ref())
+        .is_some_and(|(objective, result)| {
+            prism_spec::last_with(result.as_bytes(), &objective.metric).is_none()
+        });
+    let is_half = stages.is_some() && spec.checkpoints.is_some() || lacks_value;
     let why = match job
         .sweep()
         .is_some_and(|sweep| sweep.finish == crate::Finish::Now)

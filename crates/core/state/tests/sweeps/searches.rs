@@ -453,3 +453,25 @@ fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one
     w.finish(job, 0, 5, ended_by(StopCause::OutOfMemory));
     assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 1);
 }
+
+#[test]
+fn a_longer_run_that_is_cut_off_before_its_value_withdraws_nothing() {
+    let mut w = World::new(1, 1);
+    let more = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}\nbudget: 1s";
+    let job = w.submit(1, search(more));
+    for index in 0..5 {
+        w.place(job, 0, [index]);
+        w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));
+    }
+    w.place(job, 0, [5]);
+    w.pass(2_000);
+    let printed = Some(r#"{"model":"mlp"}"#);
+    let results = vec![result(
+        w.task_ref(job, 5),
+        ended_by(StopCause::Requested),
+        printed,
+    )];
+    let node = node_id(0);
+    w.ok(Command::Finished { node, results });
+    assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 0);
+}

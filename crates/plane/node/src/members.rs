@@ -121,9 +121,8 @@ pub(crate) async fn prepare(
         vault,
     };
 
-    if joins.is_some() || config.etcd.is_some() {
-        opening.lock = Some(lock(data)?);
-    }
+    // Before any port is asked for, which whoever has the directory has too.
+    opening.lock = Some(lock(data)?);
     if let Some(join) = joins.filter(|_| data.join("store").exists() && !founding) {
         if join.token.is_none() && config.expect.is_none_or(|e| e.token.is_none()) {
             return Err(NodeError::NoToken);

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_identity::{ClusterId, Role, again_in};
+use prism_identity::{ClusterId, Pin, Role, again_in};
 use prism_link::NodeService;
-use prism_members::{Dialled, Membership, unix_now};
+use prism_members::{Dialled, Membership, probe, unix_now};
 use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
 use prism_store::BoxFuture;
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
 use crate::identity::{self, Identity};
-use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock};
+use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock, resolve};
 use crate::node::{STOP_WAIT, Vital, open_worker};
 use crate::remembered::Remembered;
 use crate::worker_dialer::{Dialer, is_out};
@@ -176,6 +176,18 @@ async fn known_root(
     }
     let mut joining = joining.clone();
     joining.servers.extend(Remembered::load(data).servers);
+    let has_files =
+        |kind: &&str| fs::read_dir(data.join(kind)).is_ok_and(|mut all| all.next().is_some());
+    if let Some(token) = other
+        && ["worker/scratch", "worker/snapshots"].iter().any(has_files)
+        && are_two_clusters(&joining.servers, token.pin, &pins).await
+    {
+        return Err(NodeError::Foreign(format!(
+            "{} has sandboxes or snapshots of cluster {}, which is still there, and the join token is of another, which would remove them",
+            data.display(),
+            me.cluster
+        )));
+    }
     match enter(data, &joining, own, &me.key, None).await {
         Ok(joined) => Ok(joined),
         Err(why) => {
@@ -183,6 +195,23 @@ async fn known_root(
             Ok(me)
         }
     }
+}
+
+/// Whether one of these servers has the `other` root only, and another one of its `own` only. While a root is changed a server has both.
+async fn are_two_clusters(servers: &[String], other: Pin, own: &[Pin]) -> bool {
+    let (mut is_other, mut is_own) = (false, false);
+    for server in servers {
+        for address in resolve(server).await.unwrap_or_default() {
+            let has_other = probe(address, other).await.is_ok();
+            let mut has_own = false;
+            for pin in own {
+                has_own |= probe(address, *pin).await.is_ok();
+            }
+            is_other |= has_other && !has_own;
+            is_own |= has_own && !has_other;
+        }
+    }
+    is_other && is_own
 }
 
 impl WorkerNode {

@@ -91,3 +91,17 @@ for c in one two; do soon on laptop --context $c info; done
 works s1; soon grep job.completed events"#,
     );
 }
+
+#[test]
+fn a_server_that_was_emptied_is_not_harmed_by_the_supervisor_of_before() {
+    run(
+        r#"first; works s1; old=$(pgrep -f "supervise $PWD/s1/"); halt s1; rm -r s1/data; first; works s1
+gone() { ! grep -qs supervise "/proc/$1/cmdline"; }; for each in $old; do soon gone "$each"; done
+submit s1 --wait --array 20 -- true; halt s1; serve s1; works s1"#,
+    );
+}
+
+#[test]
+fn a_second_start_is_told_of_the_directory_and_not_of_a_port() {
+    run("first; fails 'PRISM-D001' timeout 60 prismd --data-dir=s1/data");
+}

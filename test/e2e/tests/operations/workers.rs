@@ -100,3 +100,13 @@ says found on s1 run --volume "$PWD/mnt/data:data:ro" -- cat data/file
 fails 'No such file' prismctl run --local --volume "$PWD/mnt/data" -- true"#,
     );
 }
+
+#[test]
+fn a_worker_with_sandboxes_does_not_change_to_another_cluster() {
+    run(
+        r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box; on s1 sandbox exec box -- touch kept
+serve other --bootstrap --serf="$(address)"; on other server join-token > token; halt w1
+fails 'which is still there' timeout 60 prismd --data-dir=w1/data --join="$(door other)" --token-file=token
+start w1; soon on s1 sandbox exec box -- test -e kept; on s1 sandbox rm box"#,
+    );
+}

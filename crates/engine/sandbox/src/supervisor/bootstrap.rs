@@ -327,9 +327,11 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// A short name for a directory, the same each time: names its cgroups.
+/// A short name for a directory, the same each time: names its cgroups. One that was made anew in its place has another, as the supervisor
+/// of the old one may still be there. The number goes by the place alone.
 pub fn instance(dir: &Path) -> (String, u32) {
     use std::os::unix::ffi::OsStrExt;
+    use std::os::unix::fs::MetadataExt;
     let hash = dir
         .as_os_str()
         .as_bytes()
@@ -338,5 +340,6 @@ pub fn instance(dir: &Path) -> (String, u32) {
             (h ^ u64::from(*b)).wrapping_mul(0x0000_0100_0000_01b3)
         });
     let seed = u32::try_from(hash >> 40).expect("24 bits fit");
-    (format!("{hash:016x}"), seed)
+    let name = hash ^ fs::metadata(dir).map_or(0, |meta| meta.ino());
+    (format!("{name:016x}"), seed)
 }

@@ -439,6 +439,10 @@ impl Supervisor {
         if let Some(driver) = driver {
             driver.remove_parent();
         }
+        // A socket at its place is another's by now.
+        if self.home.is_removed() {
+            return;
+        }
         // Whoever finds a socket that nobody listens on starts a new supervisor, which replaces it.
         let _ = point!("sup.leave.before_remove")
             .and_then(|()| std::fs::remove_file(self.home.dir.join("supervisor.sock")));

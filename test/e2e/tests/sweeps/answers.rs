@@ -395,3 +395,29 @@ fn waiting_for_a_sweep_without_a_best_ends_as_running_it_does() {
     server.ctl(&["job", "submit", &file]).expect(0);
     server.ctl(&["job", "wait", "s"]).expect(3);
 }
+
+#[test]
+fn a_point_that_a_full_search_has_no_room_for_starts_nothing_anew() {
+    let place = Place::new();
+    let file = |list| {
+        let more =
+            format!("space: {{x: {{range: [1, 99]}}}}\nsearch: {{bayes: 3, list: [{list}]}}");
+        written(&place, "say acc $X", &more)
+    };
+    place.ctl(&["run", &file("{x: 1}")]).expect(0);
+    let said = place
+        .ctl(&["run", &file("{x: 1}, {x: 2}")])
+        .expect(1)
+        .stderr;
+    assert!(
+        said.contains("ask for more") && said.contains("--new"),
+        "{said}"
+    );
+    let file = written(
+        &place,
+        "",
+        "space: {a: [0.90, 1], x: {choice: [1], when: {a: 0.9}}}",
+    );
+    let said = place.ctl(&["run", &file]).expect(2).stderr;
+    assert!(said.contains("spells that 0.90"), "{said}");
+}

@@ -129,13 +129,26 @@ impl Parameters {
                         .is_some_and(|unit| other.at_unit(unit.clamp(0.0, 1.0)) == *one)
                 };
                 if let Some(never) = among.iter().find(|one| !has(one)) {
-                    return Err(c.error(format!("{name} is never {}", quoted(&plain(never)))));
+                    let spelt = spelt_otherwise(other, never).map_or(String::new(), |known| {
+                        format!(": its list spells that {known}")
+                    });
+                    return Err(
+                        c.error(format!("{name} is never {}{spelt}", quoted(&plain(never))))
+                    );
                 }
             }
             when.push((name, among));
         }
         Ok(when)
     }
+}
+
+/// The value of a list that is the same number.
+fn spelt_otherwise<'a>(values: &'a Dimension, value: &str) -> Option<&'a String> {
+    let (Dimension::Choice(all), Ok(number)) = (values, value.parse::<f64>()) else {
+        return None;
+    };
+    all.iter().find(|known| known.parse() == Ok(number))
 }
 
 const FORMS: &str = "a value, a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {log_range: [from, to]}, {uniform: [low, high]} and {log_uniform: [low, high]}";

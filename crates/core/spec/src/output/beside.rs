@@ -16,14 +16,25 @@ pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)>
     let start = starts.find(|start| !output[*start..].starts_with([' ', '\t', '\n', '\r']));
     let from = &output[start.unwrap_or(0)..];
     let line = from.lines().next()?;
-    let open = line.find('{')?;
+    let in_list = || {
+        from[..at - start.unwrap_or(0)]
+            .rfind('{')
+            .filter(|_| line.trim_end().ends_with('['))
+    };
+    let open = line.find('{').or_else(in_list)?;
     let text = &from[open..open + closed(&from[open..])?];
     let after = from[open + text.len()..].split(['\n', '\r']).next()?;
     if begins_object(line.as_bytes()).is_some() && after.trim().is_empty() {
         return None;
     }
     let value = last_with(object::read(text).ok()?.text.as_bytes(), metric)?;
-    Some((line.chars().take(SHOWN).collect(), value))
+    let shown = from[..open + text.len() + after.len()]
+        .split_whitespace()
+        .flat_map(|word| word.chars().chain([' ']));
+    Some((
+        shown.take(SHOWN).collect::<String>().trim_end().to_owned(),
+        value,
+    ))
 }
 
 /// How long a text that begins with a brace is up to the one that closes it.
@@ -46,6 +57,7 @@ mod tests {
         let value = |output: &str| Some(last_beside_text(output.as_bytes(), "acc")?.1);
         for beside in [
             "Final: {'acc': 2}\n",
+            "[\n  {\n    \"acc\": 2\n  }\n]\n",
             "{\"acc\": 2} (best)\nbye\n",
             "{\"acc\": 1}\r\nResults: {\r\n  \"acc\": 2\r\n}\r\n",
         ] {

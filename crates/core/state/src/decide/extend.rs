@@ -153,7 +153,13 @@ fn again(
                 old.name
             ),
         };
-        return Err(Rejection::new(Reason::Conflict, why));
+        // Who has added a point to its list wants that, and not all of them anew.
+        let given = |spec: &JobSpec| Some(spec.sweep().filter(|s| s.learns())?.plan()?.given.len());
+        let reason = match given(new) > given(old) {
+            true => Reason::WrongState,
+            false => Reason::Conflict,
+        };
+        return Err(Rejection::new(reason, why));
     }
     Ok(again)
 }

@@ -153,7 +153,7 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
         .filter(|name| all_alike || is_so(name));
     let names: Vec<&str> = names.map(String::as_str).collect();
     (!names.is_empty()).then(|| format!(
-        "{metric} is the same whatever {} is, so the best is only the first of equals; does the program get and use it ({{args}}, params.json)?",
+        "{metric} is the same whatever {} is, and of equals the first is best; does the program get and use it ({{args}}, params.json)?",
         names.join(" or ")
     ))
 }

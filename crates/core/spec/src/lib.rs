@@ -49,8 +49,8 @@ pub use job::{
 pub use lines::Lines;
 pub use output::{
     Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_beside_text,
-    last_object, last_object_for, last_with, nearest_metric, number, with_last_measured,
-    with_metric,
+    last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
+    with_last_measured, with_metric,
 };
 pub use points::Point;
 pub use relimit::{NewLimits, REVISION_LABEL};

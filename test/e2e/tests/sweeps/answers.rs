@@ -321,7 +321,8 @@ fn a_beam_that_a_budget_cut_off_is_still_named_after_the_sweep_went_on() {
             .expect(0)
             .stderr
     };
-    for said in [said("5s"), said("1h")] {
+    let compared = || place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stderr;
+    for said in [said("5s"), said("1h"), compared()] {
         assert!(said.contains("less done than others: beam 0;"), "{said}");
     }
 }

@@ -37,6 +37,35 @@ pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)>
     ))
 }
 
+/// The last line with a number for a metric, if that line is no object and the number not the `counted` one, however rounded or in percent.
+pub fn last_in_words(output: &[u8], metric: &str, counted: f64) -> Option<String> {
+    let output = String::from_utf8_lossy(output);
+    let is_name = |c: char| c.is_alphanumeric() || "_./-".contains(c);
+    let (at, number) = output.rmatch_indices(metric).find_map(|(at, _)| {
+        let after = &output[at + metric.len()..];
+        let rest = after.trim_start_matches([' ', '"', '\'', '\\', ':', '=', ',']);
+        let number = rest
+            .split(|c: char| !c.is_ascii_digit() && !".-+e".contains(c))
+            .next()?;
+        let number = number.trim_end_matches(['.', 'e']);
+        let is_word = !output[..at].ends_with(is_name) && rest.len() < after.len();
+        (is_word && number.parse::<f64>().is_ok()).then_some((at, number))
+    })?;
+    let start = output[..at].rfind(['\n', '\r']).map_or(0, |end| end + 1);
+    let line = output[start..].split(['\n', '\r']).next()?;
+    let (digits, exponent) = number.split_once('e').unwrap_or((number, "0"));
+    let places = i32::try_from(digits.split_once('.').map_or(0, |(_, part)| part.len())).ok()?;
+    let last_place: f64 = format!("1e{}", exponent.parse::<i32>().ok()?.saturating_sub(places))
+        .parse()
+        .ok()?;
+    let value: f64 = number.parse().ok()?;
+    let is_same = [counted, counted * 100.0]
+        .iter()
+        .any(|own| (own - value).abs() < last_place);
+    let is_object = line.starts_with([' ', '\t']) || begins_object(line.as_bytes()).is_some();
+    (!is_same && !is_object).then(|| line.chars().take(SHOWN).collect())
+}
+
 /// How long a text that begins with a brace is up to the one that closes it.
 fn closed(text: &str) -> Option<usize> {
     let mut open = 0_usize;
@@ -51,6 +80,29 @@ fn closed(text: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_number_in_words_is_known_and_the_same_one_rounded_is_not() {
+        let is_named = |end: &str| {
+            let output = format!("{{\"acc\": 0.5678}}\n{end}\n");
+            last_in_words(output.as_bytes(), "acc", 0.5678).is_some()
+        };
+        let other = [
+            "OrderedDict([('acc', 0.9)])",
+            r#""{\"acc\": 0.9}""#,
+            "Best acc: 0.9.",
+        ];
+        assert_eq!(other.map(is_named), [true; 3]);
+        let same = [
+            "acc=0.57",
+            "acc 56.8%",
+            "acc 5.7e-1",
+            "train_acc=0.9",
+            "acc is fine",
+            "",
+        ];
+        assert_eq!(same.map(is_named), [false; 6]);
+    }
 
     #[test]
     fn a_last_object_beside_other_text_is_known_and_a_part_of_one_is_not() {

@@ -115,6 +115,15 @@ pub(super) fn passed_over(
             "its last {metric} may be missing: an object counts only on a line of its own, and this is not: {line}"
         ));
     }
+    let number = serde_json::from_str(result)
+        .ok()
+        .and_then(|result| prism_spec::number(&result, metric));
+    if let Some(line) = number.and_then(|number| prism_spec::last_in_words(output, metric, number))
+    {
+        return Some(format!(
+            "a later line has another {metric}, and does not count, as it is no JSON object: {line}"
+        ));
+    }
     // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.
     let times = |stream: &[u8]| {
         let name = metric.rsplit(['.', '/']).next().unwrap_or(metric);

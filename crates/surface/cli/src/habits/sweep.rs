@@ -1,6 +1,6 @@
 //! What would let a sweep complete and name a wrong best.
 
-use prism_spec::{JobSpec, Submission, SweepWork};
+use prism_spec::{JobSpec, Runner, Submission, SweepWork};
 
 /// A line for each.
 pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
@@ -9,7 +9,8 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
     let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
     let mut all = [as_variables(spec, sweep, &line), slips(spec, sweep)].concat();
     if all.is_empty() {
-        all.extend(unused(submission, sweep, &line));
+        let each = sweep.runners.iter();
+        all.extend(each.filter_map(|runner| unused(submission, sweep, runner)));
     }
     all.extend(in_aggregate(spec, sweep));
     if line.contains(" | ") && !line.contains("pipefail") {
@@ -27,28 +28,32 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
 }
 
 /// Parameters that are neither passed nor read by a file that is sent. Of a program that is not sent nothing is known.
-fn unused(submission: &Submission, sweep: &SweepWork, line: &str) -> Option<String> {
+fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option<String> {
     let spec = &submission.spec;
-    let own = sweep.runners.iter().flat_map(|runner| &runner.files);
+    let (line, own) = (runner.command.join(" "), &runner.files);
     let files: Vec<_> = spec.files.iter().chain(own).collect();
     let passed = spec
         .env
         .values()
-        .fold(line.to_owned(), |all, text| all + " " + text);
+        .fold(line.clone(), |all, text| all + " " + text);
     if !files.iter().any(|file| line.contains(&file.path)) || is_passed(&passed, "args") {
         return None;
     }
-    let sent = submission
-        .blobs
-        .values()
+    let sent = files
+        .iter()
+        .filter_map(|file| submission.blobs.get(&file.sha256))
         .map(|bytes| String::from_utf8_lossy(bytes));
     let texts: Vec<_> = sent.chain([passed.as_str().into()]).collect();
     let mut names = sweep.parameters();
     names.retain(|name| name != "generation" && !is_passed(&passed, name));
     names.retain(|name| !texts.iter().any(|text| reads(text, name)));
     let first = names.first()?;
+    let who = match sweep.runners.len() {
+        1 => "the script".to_owned(),
+        _ => format!("the runner {}", runner.name),
+    };
     Some(format!(
-        "the script does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or PRISM_PARAM_{}",
+        "{who} does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or PRISM_PARAM_{}",
         names.join(", "),
         capitals(first)
     ))

@@ -24,6 +24,11 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Do
     for name in names {
         sweeps.push(typed::<SweepView>(&find(name, server, out).await?)?);
     }
+    for sweep in &sweeps {
+        for doubt in super::doubts::all(sweep) {
+            out.note(&format!("{}: {doubt}", sweep.name));
+        }
+    }
     let items = sweeps.iter().map(|s| json!({
         "id": s.id, "name": s.name, "status": s.status, "objective": s.objective, "best": s.best,
         "aggregate": s.aggregate, "counts": s.counts, "beams_ms": beams_time(s).0,

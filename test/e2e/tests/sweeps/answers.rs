@@ -422,3 +422,15 @@ fn a_point_that_a_full_search_has_no_room_for_starts_nothing_anew() {
     let said = place.ctl(&["run", &file]).expect(2).stderr;
     assert!(said.contains("spells that 0.90"), "{said}");
 }
+
+#[test]
+fn a_value_that_only_an_earlier_attempt_printed_is_missed_as_such() {
+    let place = Place::new();
+    let script = "[ $PRISM_TASK_ATTEMPT = 2 ] || { say acc 1; exit 1; }";
+    let sweep = run(&place, &written(&place, script, "retries: 1"), 3);
+    let said = sweep["message"].to_string();
+    assert!(
+        said.contains("with acc in its attempt 2, and only the last"),
+        "{said}"
+    );
+}

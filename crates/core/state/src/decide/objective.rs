@@ -106,6 +106,14 @@ fn no_value(
     let detail = &record.report.detail;
     let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
         _ if detail.contains(MISSING) => detail.clone(),
+        _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
+            "{} in its attempt {}, and only the last attempt counts: print it again after resuming",
+            printed(object, &objective.metric)
+                .split(": ")
+                .next()
+                .unwrap_or_default(),
+            record.attempt
+        ),
         (Value::Null, true) => format!(
             "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
             objective.metric

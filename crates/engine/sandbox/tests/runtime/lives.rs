@@ -348,6 +348,7 @@ fn groups_of(dir: &std::path::Path) -> usize {
         .fold(0xcbf2_9ce4_8422_2325u64, |h, b| {
             (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3)
         });
+    let hash = hash ^ std::os::unix::fs::MetadataExt::ino(&dir.metadata().unwrap());
     let mut count = 0;
     for tree in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
         let at = tree.path().join("prism").join(format!("{hash:016x}"));

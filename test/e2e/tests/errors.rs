@@ -284,7 +284,7 @@ fn a_server_that_does_not_start() {
         place,
         dev(place, &["--data-dir", &data]),
         1,
-        "error: DIR/data/store is in use by process PID; stop that process, or use another directory\n  \
+        "error: DIR/data is in use by process PID; stop that process, or use another directory\n  \
          next: prismctl info, or another directory: --data-dir DIR\n  \
          more: prismctl explain PRISM-D001",
     );

@@ -75,12 +75,12 @@ fn servers_see_each_other_fail_and_come_back() {
         let said = peer(&first, "s2")?;
         said["stays"]
             .as_str()?
-            .contains("taken out after 24 h")
+            .contains("let another join first")
             .then_some(())
     });
     let listed = first.ctl(&["peer", "ls"]).expect(0).stdout;
     assert!(
-        listed.contains("failed") && listed.contains("taken out after"),
+        listed.contains("failed") && listed.contains("without it"),
         "{listed}"
     );
     until("that to be an event", || {

@@ -41,7 +41,7 @@ pub enum NodeError {
     /// It is to join others, and its directory has a cluster that was used.
     OwnCluster(String),
     /// Another process has the directory open.
-    InUse(String),
+    InUse(String, Option<u32>),
     /// It is no member, and has nothing to join with.
     NoToken,
     /// One of several servers does not know where to listen for the others.
@@ -115,9 +115,10 @@ impl std::fmt::Display for NodeError {
                 "{data} has a cluster of its own with work or tokens in it, as a server founds at its first start, and this server is to \
                  join another; nothing was started; to give that one up: prismd end --data-dir={data} && mv {data} {data}.old"
             ),
-            Self::InUse(data) => write!(
+            Self::InUse(data, pid) => write!(
                 f,
-                "{data} is in use by another process; stop that process, or use another directory"
+                "{data} is in use by {}; stop that process, or use another directory",
+                pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
             ),
             Self::NoToken => f.write_str(
                 "this node is no member of a cluster yet, and has no token to join with; nothing was started",
@@ -186,7 +187,7 @@ impl NodeError {
             Self::Foreign(_) | Self::OwnCluster(_) | Self::Newer(_) | Self::Renamed(..) => {
                 Fault::DataForeign
             }
-            Self::InUse(_) => Fault::DataInUse,
+            Self::InUse(..) => Fault::DataInUse,
             Self::NoToken | Self::NoServer | Self::NoSerf(_) => Fault::Usage,
 
             Self::Unknown(..) | Self::NoLeader | Self::Strict(..) => Fault::Unreachable,
@@ -227,7 +228,7 @@ impl NodeError {
             Self::Store(OpenError::Io { .. }) => {
                 "see that the disk is mounted, writable for this account and has room"
             }
-            Self::Store(OpenError::Locked { .. }) => {
+            Self::Store(OpenError::Locked { .. }) | Self::InUse(..) => {
                 "prismctl info, or another directory: --data-dir DIR"
             }
             Self::TakenOut(_) | Self::Control(ControlError::TakenOut(_)) => JOIN_ANEW,
@@ -266,7 +267,7 @@ impl NodeError {
             }
             Self::Strict(..) => "start that server first, or this one without --strict-join",
             Self::Advertise(_) => "say where the others reach this server: --advertise ADDRESS",
-            Self::Member(MemberError::Kept(_)) | Self::Foreign(_) | Self::InUse(_) => {
+            Self::Member(MemberError::Kept(_)) | Self::Foreign(_) => {
                 "use another directory: --data-dir DIR"
             }
             Self::Member(MemberError::Unreachable { .. })

@@ -34,8 +34,18 @@ pub(crate) fn lock(data: &Path) -> Result<File, NodeError> {
         .open(&path)
         .map_err(|e| NodeError::Directory(path.display().to_string(), e))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(fs::TryLockError::WouldBlock) => Err(NodeError::InUse(data.display().to_string())),
+        Ok(()) => {
+            let pid = format!("{:<10}", std::process::id());
+            let _only_for_a_message = io::Write::write_all(&mut &file, pid.as_bytes());
+            Ok(file)
+        }
+        Err(fs::TryLockError::WouldBlock) => {
+            let holder = fs::read_to_string(&path).unwrap_or_default();
+            Err(NodeError::InUse(
+                data.display().to_string(),
+                holder.trim().parse().ok(),
+            ))
+        }
         Err(fs::TryLockError::Error(e)) => Err(NodeError::Directory(path.display().to_string(), e)),
     }
 }

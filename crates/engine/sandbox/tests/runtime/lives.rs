@@ -290,10 +290,11 @@ pub fn nothing_leaks() {
     assert!(after.1 <= 1, "children: {after:?}");
     assert_eq!(after.2, before.2, "mounts: {before:?}, then {after:?}");
     let dir = node.dir.join("run");
-    let groups = || groups_of(&dir);
+    let name = name_of_groups(&dir);
+    let groups = || groups_of(&name);
     assert!(groups() <= 64 * 4, "{} groups", groups());
     drop(node);
-    assert_eq!(groups_of(&dir), 0, "cgroups are left");
+    assert_eq!(groups(), 0, "cgroups are left");
     wait_dead(supervisor);
 }
 
@@ -307,7 +308,7 @@ pub fn groups_of_the_dead_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     kill_a_daemon(dir.path());
     let supervisor = supervisor_of(dir.path());
-    let groups = |dir: &std::path::Path| groups_of(&dir.join("run"));
+    let groups = |dir: &std::path::Path| groups_of(&name_of_groups(&dir.join("run")));
     assert!(groups(&alive.dir) > 0 && groups(dir.path()) > 0);
     let pid = rustix::process::Pid::from_raw(supervisor.cast_signed()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
@@ -338,8 +339,8 @@ fn held(pid: u32) -> (usize, usize, usize) {
     (count("fd"), children, read("mounts").lines().count())
 }
 
-/// Cgroup directories of instances that nobody supervises any more, or of this one.
-fn groups_of(dir: &std::path::Path) -> usize {
+/// What the supervisor of a directory calls its groups.
+fn name_of_groups(dir: &std::path::Path) -> String {
     use std::os::unix::ffi::OsStrExt;
     let hash = dir
         .as_os_str()
@@ -349,9 +350,14 @@ fn groups_of(dir: &std::path::Path) -> usize {
             (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3)
         });
     let hash = hash ^ std::os::unix::fs::MetadataExt::ino(&dir.metadata().unwrap());
+    format!("{hash:016x}")
+}
+
+/// Cgroup directories of an instance.
+fn groups_of(name: &str) -> usize {
     let mut count = 0;
     for tree in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
-        let at = tree.path().join("prism").join(format!("{hash:016x}"));
+        let at = tree.path().join("prism").join(name);
         if let Ok(entries) = std::fs::read_dir(&at) {
             count += entries.flatten().filter(|e| e.path().is_dir()).count() + 1;
         }

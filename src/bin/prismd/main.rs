@@ -4,6 +4,7 @@ use std::io::Write;
 
 use std::process::ExitCode;
 
+mod addresses;
 mod announce;
 mod args;
 mod caveats;

@@ -395,6 +395,15 @@ fn waiting_for_a_sweep_without_a_best_ends_as_running_it_does() {
     let file = written(&server.place, "say other 1", "");
     server.ctl(&["job", "submit", &file]).expect(0);
     server.ctl(&["job", "wait", "s"]).expect(3);
+    let script = "case $X in 1) say acc NaN;; 2) say accuracy 9;; *) say acc $X;; esac";
+    let file = written(
+        &server.place,
+        script,
+        "space: {x: [1, 2, 3]}\nconcurrency: 1",
+    );
+    server.ctl(&["job", "submit", &file]).expect(0);
+    let said = server.ctl(&["job", "wait", "s"]).expect(3).stderr;
+    assert!(said.contains("did you mean accuracy?"), "{said}");
 }
 
 #[test]

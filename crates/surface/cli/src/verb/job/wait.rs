@@ -163,7 +163,11 @@ async fn wait(
     }
     if answer["kind"] == "sweep" && ended(over.status) == Exit::Ok {
         let sweep = server.ask(Ask::new(Op::SweepGet).at(&*id)).await?;
-        return Ok(crate::verb::sweep::ended(&typed(&sweep)?));
+        let sweep = typed(&sweep)?;
+        for doubt in crate::verb::sweep::doubts(&sweep) {
+            out.note(&doubt);
+        }
+        return Ok(crate::verb::sweep::ended(&sweep));
     }
     Ok(ended(over.status))
 }

@@ -10,7 +10,7 @@ use super::beams::number;
 const NAMED_MAX: usize = 10;
 
 /// A line for each. The sweep's own message tells of one thing only, and not after it has gone on.
-pub(super) fn all(sweep: &SweepView) -> Vec<String> {
+pub fn all(sweep: &SweepView) -> Vec<String> {
     let of_beams = [
         unsure(sweep),
         without_value(sweep),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use beams::ShownArgs;
 use clap::{Args, Subcommand};
 pub use compare::compare;
+pub use doubts::all as doubts;
 use prism_api::{Op, SweepView};
 use prism_client::Ask;
 use prism_spec::Submission;

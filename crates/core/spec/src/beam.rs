@@ -14,7 +14,7 @@ use crate::values::{Values, get, object, plain, values};
 pub(crate) const ARGS: &str = "args";
 
 /// The variable that has a parameter.
-pub(crate) fn variable(name: &str) -> String {
+pub fn variable(name: &str) -> String {
     format!(
         "PRISM_PARAM_{}",
         name.to_ascii_uppercase().replace(['.', '-'], "_")

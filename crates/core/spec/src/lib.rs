@@ -35,6 +35,7 @@ mod tree;
 mod values;
 mod wire;
 
+pub use beam::variable as parameter_variable;
 pub use best::BestRef;
 pub use contents::NO_LINES;
 pub use document::{Document, parse_file};
@@ -52,6 +53,7 @@ pub use output::{
     last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
     with_last_measured, with_metric,
 };
+pub use placeholder::names as placeholders;
 pub use points::Point;
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};

@@ -73,7 +73,7 @@ pub(crate) fn is_word(name: &str) -> bool {
 }
 
 /// The names in braces that a text has.
-pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
+pub fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).filter_map(|piece| match piece {
         Piece::Name(name) => Some(name),
         Piece::Text(_) | Piece::Escaped(_) => None,

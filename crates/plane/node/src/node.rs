@@ -106,7 +106,8 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
             .map_err(directory)?;
         format::check(data)?;
         keeper::fits(data, &config)?;
-        let kept = crate::unused::unless_left(&config, members::kept(data)?).await?;
+        let kept =
+            crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;
         let mut opening = members::prepare(&config, kept).await?;
         let way = Way::new(&opening.peers);
         let store = Keeper::open(&config, &mut opening, &way).await?;
@@ -346,7 +347,7 @@ pub(crate) fn open_worker(
     settings.makes_ahead = !config.is_brief;
     if config.plain_instead {
         settings.plain_instead = PlainInstead::All;
-        settings.is_callers = true;
+        settings.passes_own_env = true;
     }
     settings.pressure_memory = config.pressure_threshold;
     settings.pressure_disk = config.pressure_disk;

@@ -21,7 +21,7 @@ const ALONE: u64 = 1;
 
 /// Who this server is, unless it has the join token of another cluster and its own was never used: as when a first server was installed
 /// anew, and started once as it always had been.
-pub(crate) async fn unless_left(
+pub(crate) async fn kept_unless_joining_another(
     config: &NodeConfig,
     kept: Option<Membership>,
 ) -> Result<Option<Membership>, NodeError> {

@@ -34,7 +34,7 @@ pub struct Config {
     /// Which tasks may run as plain processes though they ask for a sandbox, where none can be made for them.
     pub plain_instead: PlainInstead,
     /// Whether all work here is that of whoever started it, so that plain tasks find programs as that person does.
-    pub is_callers: bool,
+    pub passes_own_env: bool,
     /// Whether tasks that ask for no disk have their files on it too. The worker finds out by itself: nothing would count them in memory,
     /// and where that space is full a program may go on without what it could not write.
     pub files_on_disk: bool,
@@ -71,7 +71,7 @@ impl Config {
             capacity: None,
             allow_plain: false,
             plain_instead: PlainInstead::None,
-            is_callers: false,
+            passes_own_env: false,
             files_on_disk: false,
             sandboxes_in_memory: false,
             pressure_memory: 0.8,

@@ -182,7 +182,7 @@ pub(crate) fn task(
     let (isolation, plain_instead) = isolation(config, spec)?;
     let command = command(job, spec, task)?;
     let (image, image_env) = image(files, &spec.image)?;
-    let own_env = if plain_instead || config.is_callers && isolation == Isolation::Plain {
+    let own_env = if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
         crate::caller::environment(command.env)
     } else {
         command.env

@@ -62,7 +62,7 @@ pub(crate) fn collect(
             add(&mut report.detail, &why);
         }
     }
-    if let Some(why) = metric.and_then(|metric| beam::cut_off(metric, &report, &last, dir)) {
+    if let Some(why) = metric.and_then(|metric| beam::value_lost(metric, &report, &last, dir)) {
         add(&mut report.detail, &why);
     }
     let result = match last {

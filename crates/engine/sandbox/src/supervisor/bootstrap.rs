@@ -146,7 +146,7 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
-    let has_all = uid == 0 && subids::has_all() && rights::has_powers();
+    let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
     if has_all && let Err(e) = namespaces::users(proof, |_| Ok(())) {
         super::heir::appoint(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));

@@ -9,7 +9,7 @@ use rustix::thread::CapabilitySet;
 
 /// Whether root has the powers to make sandboxes with the machine's own ids. With only some, as in a container that was given
 /// `SYS_ADMIN`, it gets all of them in a user namespace, as an account does.
-pub fn has_powers() -> bool {
+pub fn has_capabilities() -> bool {
     let needed = CapabilitySet::SYS_ADMIN
         | CapabilitySet::NET_ADMIN
         | CapabilitySet::CHOWN

@@ -88,7 +88,12 @@ fn lacks(metric: &str, last: &Last) -> String {
 }
 
 /// Says so where a result lacks its metric and the beginning of the output in `dir` is not kept.
-pub(super) fn cut_off(metric: &str, report: &RunReport, last: &Last, dir: &Path) -> Option<String> {
+pub(super) fn value_lost(
+    metric: &str,
+    report: &RunReport,
+    last: &Last,
+    dir: &Path,
+) -> Option<String> {
     let has_it = matches!(last, Last::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
     if has_it || report.failure().is_some() {
         return None;

@@ -1,6 +1,6 @@
 //! What would let a sweep complete and name a wrong best.
 
-use prism_spec::{JobSpec, Runner, Submission, SweepWork};
+use prism_spec::{JobSpec, Runner, Submission, SweepWork, parameter_variable, placeholders};
 
 /// A line for each.
 pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
@@ -53,9 +53,9 @@ fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option
         _ => format!("the runner {}", runner.name),
     };
     Some(format!(
-        "{who} does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or PRISM_PARAM_{}",
+        "{who} does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or {}",
         names.join(", "),
-        capitals(first)
+        parameter_variable(first)
     ))
 }
 
@@ -71,20 +71,14 @@ fn in_aggregate(spec: &JobSpec, sweep: &SweepWork) -> Option<String> {
     ))
 }
 
-/// `{{name}}` is the text itself.
 fn is_passed(text: &str, name: &str) -> bool {
-    text.replace(&format!("{{{{{name}}}}}"), "")
-        .contains(&format!("{{{name}}}"))
-}
-
-/// A parameter as its variable has it.
-fn capitals(name: &str) -> String {
-    name.to_uppercase().replace(['.', '-'], "_")
+    placeholders(text).any(|used| used == name)
 }
 
 /// Whether a script reads a parameter by its variable, or all of them.
 fn reads(script: &str, name: &str) -> bool {
-    let own = capitals(name);
+    let variable = parameter_variable(name);
+    let own = variable.trim_start_matches("PRISM_PARAM_");
     let is_it = |rest: &str| match rest.strip_prefix('_') {
         // The rest of the name may be computed.
         Some(rest) => {
@@ -126,11 +120,7 @@ fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
         (near != name).then(|| format!("{{{name}}} in the variable {variable} is no parameter, and stays as it is; did you mean {{{near}}}?"))
     };
     let each = spec.env.iter().flat_map(|(variable, text)| {
-        let names = text
-            .split('{')
-            .skip(1)
-            .filter_map(|rest| rest.split_once('}'));
-        names.filter_map(move |(name, _)| slip(variable, name))
+        placeholders(text).filter_map(move |name| slip(variable, name))
     });
     each.collect()
 }

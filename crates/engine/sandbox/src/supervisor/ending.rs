@@ -1,4 +1,4 @@
-//! Ending runs: exits, time limits, requests to stop; and the report of each.
+//! Ending runs: exits, time limits, requests to stop.
 
 use std::cmp::Reverse;
 use std::os::fd::AsFd;
@@ -6,16 +6,13 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process::{self, Ended};
 use prism_sys::table::State;
-use prism_types::{ExitStatus, GRACE, Millis, RunId, RunReport, StopCause};
+use prism_types::{GRACE, Millis, RunId, RunReport, StopCause};
 
-use super::disk::Account;
-use super::limits::{self, Files};
+use super::limits;
 use super::output::{Flow, Segments, Stream};
 use super::run::{Kind, Phase, Run};
 use super::state::{Alarm, Supervisor, now};
 use super::token::unwatch;
-use crate::cgroup::{Driver, Group, Outcome};
-use crate::hints;
 use crate::procfs;
 
 /// How often a run without a first process that waits is looked at while what is in it ends.
@@ -217,113 +214,6 @@ impl Supervisor {
         unsaved
     }
 
-    fn report(&self, index: usize, run: &mut Run, ended: Ended) -> RunReport {
-        let told = self.table[index].state();
-        let outcome = self.outcome(run);
-        let mut report = RunReport {
-            exit: exit_status(ended.status),
-            cause: run.ending.unwrap_or(StopCause::None),
-            started: run.started,
-            wall: Millis(u64::try_from(run.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
-            cpu_us: ended.cpu_us + run.inner_cpu_us,
-            memory_peak: outcome
-                .peak
-                .unwrap_or_else(|| ended.peak.max(run.inner_peak)),
-            stdout_bytes: run.stream_bytes[0],
-            stderr_bytes: run.stream_bytes[1],
-            detail: run.trouble.take().unwrap_or_default(),
-        };
-        match told {
-            State::Ended {
-                status,
-                cpu_us,
-                peak,
-            }
-            | State::Left {
-                status,
-                cpu_us,
-                peak,
-            } => {
-                report.exit = exit_status(status);
-                report.cpu_us = cpu_us + run.inner_cpu_us;
-                report.memory_peak = outcome.peak.unwrap_or(peak);
-            }
-            State::Failed(why) => {
-                report.exit = ExitStatus::Unknown;
-                report.cause = StopCause::StartFailed;
-                report.detail = why;
-                return report;
-            }
-            State::Preparing | State::Running(_) => {}
-        }
-        self.find_cause(&mut report, run, outcome);
-        let unhappy = report.exit != ExitStatus::Code(0);
-        let memory = match run.kind {
-            Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
-            _ => run.limits.memory.0,
-        };
-        let files = Files::of(self.table[index].room());
-        if report.cause == StopCause::None && !unhappy && files.refused() {
-            // A shell that outlives a program without room for its files ends well, with half of them.
-            report.cause = StopCause::OutOfMemory;
-        }
-        limits::name_them(
-            &mut report,
-            run,
-            outcome,
-            (memory, files),
-            self.shared_limits.as_ref(),
-        );
-        report
-    }
-
-    /// Why a run ended that nothing here has ended.
-    fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: Outcome) {
-        let unhappy = report.exit != ExitStatus::Code(0);
-        // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
-        // program's.
-        let own = !matches!(run.kind, Kind::Exec(_));
-        let lacked = outcome.out_of_memory || run.hits.lacked_memory(report.exit);
-        if report.cause == StopCause::None && lacked && (unhappy || own) {
-            report.cause = StopCause::OutOfMemory;
-        }
-        if report.cause == StopCause::None && run.phase == Phase::Starting {
-            report.cause = StopCause::StartFailed;
-            report.detail = "it was killed while it was prepared".into();
-        }
-        if report.cause == StopCause::None
-            && (unhappy || own)
-            && let Some(over) = run.account.as_ref().and_then(Account::over)
-        {
-            report.cause = StopCause::DiskExceeded;
-            report.detail = over;
-        }
-
-        if run.kind == Kind::Plain && report.detail.is_empty() {
-            report.detail = hints::of_status(report.exit, &self.home.dir).unwrap_or_default();
-        }
-    }
-
-    fn outcome(&self, run: &Run) -> Outcome {
-        let Some(driver) = self.driver.as_deref() else {
-            return Outcome::default();
-        };
-        if let Kind::Exec(parent) = run.kind {
-            let group = self.runs[parent]
-                .as_ref()
-                .and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
-            return Outcome {
-                peak: None,
-                out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
-                pids_refused: group.map_or(0, |g| driver.refused(g)) - run.refused_before,
-            };
-        }
-        run.slot
-            .as_ref()
-            .and_then(|slot| slot.group.as_ref())
-            .map_or_else(Outcome::default, |group| driver.outcome(group))
-    }
-
     /// Ends runs for a reason, with grace.
     pub(super) fn stop(&mut self, ids: &[RunId], grace: Millis) {
         for launch in self.queue.take_out(ids) {
@@ -455,80 +345,6 @@ impl Supervisor {
         i32::try_from(pid).ok().filter(|pid| *pid > 0)
     }
 
-    /// Kills everything in a run.
-    pub(super) fn kill(&mut self, index: usize) {
-        if self.kill_when_made(index) {
-            return;
-        }
-        let Some(run) = self.runs.get(index).and_then(Option::as_ref) else {
-            return;
-        };
-        if run.pid == 0 {
-            return;
-        }
-        if matches!(run.kind, Kind::Exec(_)) {
-            return self.signal_command(index, libc::SIGKILL);
-        }
-        if run.over.is_some() {
-            // Its number may be another's by now; `look_for_others` sees to the rest.
-            self.kill_rest(run);
-            return;
-        }
-        let alone = run.kind != Kind::Plain;
-        // Named before: once the program is gone, they are children of others.
-        let rest = if alone {
-            Vec::new()
-        } else {
-            self.ungrouped_rest(run)
-        };
-        // First the program, so that it does not live to see the others die. A sandbox's first process takes its whole pid
-        // namespace with it.
-        let pid = run.pid;
-        let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
-        if !alone {
-            kill_all(&rest);
-            self.kill_rest(run);
-        }
-        self.busy.insert(pid);
-    }
-
-    /// The group that a plain run has to itself.
-    fn own_group<'a>(&self, run: &'a Run) -> Option<(&dyn Driver, &'a Group)> {
-        let slot = run.slot.as_ref().filter(|_| run.kind == Kind::Plain)?;
-        self.driver.as_deref().zip(slot.group.as_ref())
-    }
-
-    /// What a program outside of a pid namespace and of a group of its own has started.
-    fn ungrouped_rest(&self, run: &Run) -> Vec<u32> {
-        if run.pid == 0 || self.own_group(run).is_some() {
-            return Vec::new();
-        }
-        procfs::descendants(run.pid)
-    }
-
-    /// Whether something lives that a plain run's program, which is over, has left.
-    fn rest_lives(&self, run: &Run) -> bool {
-        match self.own_group(run) {
-            Some((driver, group)) => !driver.is_empty(group),
-            None => process::kill(-run.pid.cast_signed(), 0).is_ok(),
-        }
-    }
-
-    /// Kills what a program outside of a pid namespace of its own has started, and left if it is over.
-    fn kill_rest(&self, run: &Run) {
-        if run.pid == 0 {
-            return;
-        }
-        if let Some((driver, group)) = self.own_group(run) {
-            if !driver.is_empty(group) {
-                driver.kill(&group.name);
-            }
-        } else {
-            kill_all(&self.ungrouped_rest(run));
-        }
-        let _ = process::kill(-run.pid.cast_signed(), libc::SIGKILL);
-    }
-
     /// Does what is due.
     pub(super) fn fire_timers(&mut self, at: Instant) {
         while self.next_timer().is_some_and(|t| t <= at) {
@@ -590,24 +406,8 @@ impl Supervisor {
     }
 }
 
-fn kill_all(pids: &[u32]) {
-    for pid in pids {
-        let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
-    }
-}
-
 fn note_trouble(note: &mut Option<String>, stream: &Stream) {
     if note.is_none() {
         *note = stream.trouble().map(str::to_owned);
-    }
-}
-
-fn exit_status(raw: i32) -> ExitStatus {
-    if libc::WIFEXITED(raw) {
-        ExitStatus::Code(libc::WEXITSTATUS(raw))
-    } else if libc::WIFSIGNALED(raw) {
-        ExitStatus::Signal(libc::WTERMSIG(raw))
-    } else {
-        ExitStatus::Unknown
     }
 }

@@ -90,16 +90,19 @@ pub fn name_them(
 pub struct Files {
     bytes: u64,
     room: [u64; 4],
+    /// The most that one of its programs had.
+    largest: u64,
 }
 
 impl Files {
-    /// By what its first process has told of room.
-    pub fn of(room: [u64; 4]) -> Self {
+    /// By what its first process has told of room and of its programs.
+    pub fn of(room: [u64; 4], largest: u64) -> Self {
         let [blocks, free, ..] = room;
         let page = rustix::param::page_size() as u64;
         Self {
             bytes: blocks.saturating_sub(free) * page,
             room,
+            largest,
         }
     }
 
@@ -113,8 +116,13 @@ impl Files {
         let [blocks, free, inodes, free_inodes] = self.room;
         let failed = report.cause != StopCause::None || report.exit != ExitStatus::Code(0);
         let much = memory > 0 && self.bytes >= memory / 4;
+        let small = self.largest < memory / 4 && report.memory_peak >= memory / 4 * 3;
         let what = if report.cause == StopCause::OutOfMemory && much {
             format!("{} of it are files, which are in memory", size(self.bytes))
+        } else if report.cause == StopCause::OutOfMemory && blocks > 0 && small {
+            // A shell that outlives the killed program may have removed them.
+            let largest = size(self.largest);
+            format!("no program of it had more than {largest}, and its files are in memory too")
         } else if failed && blocks > 0 && free <= blocks / 100 {
             "its space for files, in memory, is full".to_owned()
         } else if failed && inodes > 0 && free_inodes == 0 {
@@ -202,11 +210,13 @@ mod tests {
     #[test]
     fn files_in_memory_are_told_where_they_were_in_the_way() {
         let page = rustix::param::page_size() as u64;
-        let files = |used: u64, all: u64| Files::of([all / page, (all - used) / page, 9, 3]);
+        let room = |used: u64, all: u64| [all / page, (all - used) / page, 9, 3];
+        let files = |used, all| Files::of(room(used, all), 60 << 20);
         let told = |files: Files, cause, code| {
             let report = RunReport {
                 exit: ExitStatus::Code(code),
                 cause,
+                memory_peak: 64 << 20,
                 ..RunReport::not_started(TimeMs(0), "")
             };
             files.told(&report, 64 << 20).unwrap_or_default()
@@ -221,6 +231,12 @@ mod tests {
             ""
         );
         assert_eq!(told(Files::default(), StopCause::OutOfMemory, 0), "");
+        let removed = Files::of(room(0, 64 << 20), 2 << 20);
+        let text = told(removed, StopCause::OutOfMemory, 0);
+        assert!(
+            text.contains("2 MiB, and its files are in memory"),
+            "{text}"
+        );
         let full = files(16 << 20, 16 << 20);
         assert!(full.refused() && !many.refused() && !Files::default().refused());
         assert!(told(full, StopCause::None, 1).contains("is full"));

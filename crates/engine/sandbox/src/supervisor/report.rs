@@ -1,0 +1,134 @@
+//! The report of a run that is over.
+
+use prism_sys::process::Ended;
+use prism_sys::table::State;
+use prism_types::{ExitStatus, Millis, RunReport, StopCause};
+
+use super::disk::Account;
+use super::limits::{self, Files};
+use super::run::{Kind, Phase, Run};
+use super::state::Supervisor;
+use crate::cgroup::Outcome;
+use crate::hints;
+
+impl Supervisor {
+    /// How a run ended, what it used, and which limits it hit.
+    pub(super) fn report(&self, index: usize, run: &mut Run, ended: Ended) -> RunReport {
+        let told = self.table[index].state();
+        let outcome = self.outcome(run);
+        let mut report = RunReport {
+            exit: exit_status(ended.status),
+            cause: run.ending.unwrap_or(StopCause::None),
+            started: run.started,
+            wall: Millis(u64::try_from(run.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
+            cpu_us: ended.cpu_us + run.inner_cpu_us,
+            memory_peak: outcome
+                .peak
+                .unwrap_or_else(|| ended.peak.max(run.inner_peak)),
+            stdout_bytes: run.stream_bytes[0],
+            stderr_bytes: run.stream_bytes[1],
+            detail: run.trouble.take().unwrap_or_default(),
+        };
+        let mut largest = 0;
+        match told {
+            State::Ended {
+                status,
+                cpu_us,
+                peak,
+            }
+            | State::Left {
+                status,
+                cpu_us,
+                peak,
+            } => {
+                report.exit = exit_status(status);
+                report.cpu_us = cpu_us + run.inner_cpu_us;
+                report.memory_peak = outcome.peak.unwrap_or(peak);
+                largest = peak;
+            }
+            State::Failed(why) => {
+                report.exit = ExitStatus::Unknown;
+                report.cause = StopCause::StartFailed;
+                report.detail = why;
+                return report;
+            }
+            State::Preparing | State::Running(_) => {}
+        }
+        self.find_cause(&mut report, run, outcome);
+        let unhappy = report.exit != ExitStatus::Code(0);
+        let memory = match run.kind {
+            Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
+            _ => run.limits.memory.0,
+        };
+        let files = Files::of(self.table[index].room(), largest);
+        if report.cause == StopCause::None && !unhappy && files.refused() {
+            // A shell that outlives a program without room for its files ends well, with half of them.
+            report.cause = StopCause::OutOfMemory;
+        }
+        limits::name_them(
+            &mut report,
+            run,
+            outcome,
+            (memory, files),
+            self.shared_limits.as_ref(),
+        );
+        report
+    }
+
+    /// Why a run ended that nothing here has ended.
+    fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: Outcome) {
+        let unhappy = report.exit != ExitStatus::Code(0);
+        // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
+        // program's.
+        let own = !matches!(run.kind, Kind::Exec(_));
+        let lacked = outcome.out_of_memory || run.hits.lacked_memory(report.exit);
+        if report.cause == StopCause::None && lacked && (unhappy || own) {
+            report.cause = StopCause::OutOfMemory;
+        }
+        if report.cause == StopCause::None && run.phase == Phase::Starting {
+            report.cause = StopCause::StartFailed;
+            report.detail = "it was killed while it was prepared".into();
+        }
+        if report.cause == StopCause::None
+            && (unhappy || own)
+            && let Some(over) = run.account.as_ref().and_then(Account::over)
+        {
+            report.cause = StopCause::DiskExceeded;
+            report.detail = over;
+        }
+
+        if run.kind == Kind::Plain && report.detail.is_empty() {
+            report.detail = hints::of_status(report.exit, &self.home.dir).unwrap_or_default();
+        }
+    }
+
+    fn outcome(&self, run: &Run) -> Outcome {
+        let Some(driver) = self.driver.as_deref() else {
+            return Outcome::default();
+        };
+        if let Kind::Exec(parent) = run.kind {
+            let group = self.runs[parent]
+                .as_ref()
+                .and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
+            return Outcome {
+                peak: None,
+                out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
+                pids_refused: group.map_or(0, |g| driver.refused(g)) - run.refused_before,
+            };
+        }
+        run.slot
+            .as_ref()
+            .and_then(|slot| slot.group.as_ref())
+            .map_or_else(Outcome::default, |group| driver.outcome(group))
+    }
+}
+
+fn exit_status(raw: i32) -> ExitStatus {
+    if libc::WIFEXITED(raw) {
+        ExitStatus::Code(libc::WEXITSTATUS(raw))
+    } else if libc::WIFSIGNALED(raw) {
+        ExitStatus::Signal(libc::WTERMSIG(raw))
+    } else {
+        ExitStatus::Unknown
+    }
+}

@@ -1,0 +1,98 @@
+//! Hints for those whose task lacked what their own shell has: files, packages and programs of this machine, its memory, its network.
+
+mod sandbox;
+mod shell;
+mod words;
+
+use prism_api::{Op, TaskView};
+use prism_client::Ask;
+use prism_spec::{IsolationSpec, JobSpec};
+use prism_types::TaskState;
+
+use crate::listing::pages;
+use crate::output::{Out, human};
+use crate::server::{Server, typed};
+use crate::unsent::Origin;
+use sandbox::note_of_sandbox;
+use shell::{note_of_shell, own_packages, own_variable};
+use words::{NO_MEMORY, NO_MODULE, NO_PROCESS, NO_THREAD, says};
+
+/// Says what a job lacked, going by the last words of the first task that failed.
+pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
+    let failed = Ask::new(Op::JobTasks)
+        .at(job)
+        .query("state", TaskState::Failed);
+    let Ok(list) = pages(server, &failed, 1).await else {
+        return;
+    };
+    if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
+        let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
+        note_missing_of(spec, is_plain, task.message.as_deref(), origin, out);
+    }
+}
+
+/// One with an image, or without a sandbox, sees something else.
+fn note_missing_of(
+    spec: &JobSpec,
+    is_plain: bool,
+    message: Option<&str>,
+    origin: &Origin,
+    out: &Out,
+) {
+    let said = |list| message.is_some_and(|message| says(message, list));
+    let is_lacking =
+        |path: &&String| message.is_some_and(|m| m.contains(&format!("show {path}: No such file")));
+    if let Some(path) = spec
+        .volumes
+        .iter()
+        .map(|volume| &volume.path)
+        .find(is_lacking)
+    {
+        return out.note(&format!(
+            "the node has no {path}: a volume is not sent, and is looked for where its links lead on the machine that submits"
+        ));
+    }
+    if said(NO_MEMORY) {
+        out.note(&format!(
+            "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
+            human::size(spec.resources.memory.0)
+        ));
+    }
+    if said(NO_THREAD) {
+        out.note(&format!(
+            "a task has {} processes and threads (`pids`), and without control groups each thread counts {} (ulimit -s) of its {} of memory (--memory)",
+            spec.pids,
+            human::size(rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(8 << 20)),
+            human::size(spec.resources.memory.0)
+        ));
+    }
+    let most = rustix::process::getrlimit(rustix::process::Resource::Nproc).current;
+    if let Some(most) = most.filter(|most| *most < 2 * u64::from(spec.pids))
+        && (said(NO_THREAD) || said(NO_PROCESS))
+        && !rustix::process::geteuid().is_root()
+    {
+        out.note(&format!("on this machine your account may have {most} processes and threads in all (ulimit -u, /etc/security/limits.conf)"));
+    }
+    if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
+        out.note(&format!(
+            "a task has no variables of your shell: pass it on with --env {name}"
+        ));
+    }
+    if let Some(hint) = message.and_then(|message| origin.hint(spec, message)) {
+        out.note(&hint);
+        return;
+    }
+    if said(&[NO_MODULE])
+        && spec.isolation == IsolationSpec::None
+        && let Some(flags) = own_packages(spec)
+    {
+        out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
+    }
+    note_of_shell(spec, message, out);
+    if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
+        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+    }
+    if !is_plain {
+        note_of_sandbox(spec, message, out);
+    }
+}

@@ -1,0 +1,150 @@
+//! What a task lacks for being in a sandbox: the machine's files, programs and network.
+
+use std::path::Path;
+
+use prism_spec::{ImageRef, JobSpec};
+
+use super::shell::of_shell;
+use super::words::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
+use crate::output::Out;
+use crate::output::text::quoted;
+use crate::unsent::NO_FILE;
+
+/// What only a sandbox lacks.
+pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
+    let said = |list| message.is_some_and(|message| says(message, list));
+    if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
+        out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
+    }
+    if said(NO_NETWORK) {
+        out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
+    }
+    if spec.image != ImageRef::Host {
+        return;
+    }
+    let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok())
+        .find(|path| !path.is_empty());
+    if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
+        out.note(&hint);
+    }
+}
+
+/// A file or folder that a task did not find, though it is here.
+fn unseen(message: &str) -> Option<&str> {
+    if !NO_FILE.iter().any(|said| message.contains(said)) {
+        return None;
+    }
+    let ends = |c: char| c.is_whitespace() || "'\"`:;,()".contains(c);
+    // Between quotes, as Python writes it, a path may hold blanks.
+    let mut words = message.split(['\'', '"']).chain(message.split(ends));
+    words.find(|word| {
+        let path = Path::new(word);
+        let inside = ["/usr", "/work", "/proc", "/dev"];
+        // Sandboxes have folders of these names, though not what the machine has in them.
+        let same_name = ["/", "/bin", "/etc", "/lib", "/sbin", "/sys", "/tmp"];
+        !same_name.iter().any(|known| path == Path::new(known))
+            && path.is_absolute()
+            && !inside.iter().any(|known| path.starts_with(known))
+            && path.exists()
+    })
+}
+
+fn hint(message: &str, activated: Option<&str>) -> Option<String> {
+    if !message.contains("program not found: ")
+        && let Some(path) = unseen(message)
+    {
+        let volume = quoted(&format!("{path}:{path}"));
+        return Some(format!(
+            "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {volume} \
+             (`volumes` in a job file), or run the job with --isolation none (`isolation: none`); a server allows both with --allow-plain"
+        ));
+    }
+    if let Some(program) = not_found(message)
+        .and_then(|name| of_shell(name, &std::env::var_os("PATH").unwrap_or_default()))
+    {
+        return Some(shown_to_tasks(&program));
+    }
+    if !says(message, MISSING) {
+        return None;
+    }
+    Some(match activated.filter(|_| message.contains(NO_MODULE)) {
+Some(path) => format!("a task sees no activated environment; {}", shown_to_tasks(&Path::new(path).join("bin/python"))),
+None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
+         `isolation: none` and a command with the full path of the program run it with what is installed here".to_owned(),
+})
+}
+
+fn shown_to_tasks(program: &Path) -> String {
+    let shown = program.display();
+    if program
+        .canonicalize()
+        .is_ok_and(|real| real.starts_with("/usr"))
+        && program.starts_with("/usr")
+    {
+        return format!(
+            "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
+        );
+    }
+    // What is in a `bin` needs what is beside that, unless it is a whole home.
+    let is_in_prefix = |bin: &&Path| bin.ends_with("bin") && bin.with_file_name("lib").is_dir();
+    let prefix = program
+        .parent()
+        .filter(is_in_prefix)
+        .and_then(Path::parent)
+        .filter(|dir| dir.parent().is_some() && Some(*dir) != std::env::home_dir().as_deref());
+    let folder = prefix.unwrap_or(program).display();
+    let volume = quoted(&format!("{folder}:{folder}:ro"));
+    format!(
+        "to run {shown}, name it in full and show it to tasks with --volume {volume}, or use `isolation: none`; a server allows both with --allow-plain"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_of_the_shell_is_named_with_the_volume_that_brings_it() {
+        let venv = tempfile::tempdir().unwrap();
+        let bin = venv.path().join("bin");
+        std::fs::create_dir(&bin).unwrap();
+        std::fs::create_dir(venv.path().join("lib")).unwrap();
+        std::fs::write(bin.join("tool"), "").unwrap();
+        for said in [
+            "program not found: tool; x",
+            "sh: 1: tool: not found",
+            "a.sh: line 2: tool: command not found",
+        ] {
+            let program = of_shell(not_found(said).unwrap(), bin.as_os_str()).unwrap();
+            assert!(
+                shown_to_tasks(&program)
+                    .contains(&format!("--volume {0}:{0}:ro", venv.path().display()))
+            );
+        }
+    }
+
+    #[test]
+    fn only_what_is_missing_for_that_reason_is_hinted_at() {
+        let python = "exit code 1: ModuleNotFoundError: No module named 'x'; it is not tried again";
+        let told = hint(python, Some("/home/me/env")).unwrap();
+        assert!(told.contains("/home/me/env/bin/python"), "{told}");
+        assert!(hint(python, None).unwrap().contains("isolation: none"));
+        let r = "Error in library(x) : there is no package called 'x'";
+        assert!(
+            hint(r, Some("/home/me/env"))
+                .unwrap()
+                .contains("path of the program")
+        );
+        let here = "/etc/passwd".to_owned();
+        let absent =
+            format!("could not be started: program not found: {here}; it is not tried again");
+        assert!(hint(&absent, None).unwrap().contains(&here));
+        let file = format!("[Errno 2] No such file or directory: '{here}'");
+        assert!(hint(&file, None).unwrap().contains("isolation: none"));
+        for other in ["program not found: nowhere; x", "ValueError: bad"] {
+            assert_eq!(hint(other, Some("/home/me/env")), None);
+        }
+    }
+}

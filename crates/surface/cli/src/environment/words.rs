@@ -1,0 +1,92 @@
+//! The words by which programs tell what they lack.
+
+/// What Python says of a package that is not there.
+pub const NO_MODULE: &str = "No module named";
+
+/// What Python, R and Julia say of a package that is not there.
+pub const MISSING: &[&str] = &[
+    NO_MODULE,
+    "there is no package called",
+    "not found in current path",
+];
+
+/// What programs say that were refused memory.
+pub const NO_MEMORY: &[&str] = &[
+    "MemoryError",
+    "Cannot allocate memory",
+    "bad_alloc",
+    "cannot allocate vector",
+    "Unable to allocate",
+    // Java, which says the one on standard error and the other on standard output.
+    "error='Not enough space'",
+    "insufficient memory for the Java Runtime",
+];
+
+/// What programs say that were refused a thread.
+pub const NO_THREAD: &[&str] = &[
+    "can't start new thread",
+    "pthread_create",
+    "unable to create native thread",
+    "failed to spawn thread",
+    "Thread creation failed",
+];
+
+/// What shells and Python say that were refused a process.
+pub const NO_PROCESS: &[&str] = &[
+    "Cannot fork",
+    "fork: retry",
+    "fork: Resource",
+    "BlockingIOError",
+];
+
+/// What programs say that found no network.
+pub const NO_NETWORK: &[&str] = &[
+    "Failed to connect",
+    "Connection refused",
+    "Could not resolve host",
+    "Name or service not known",
+    "Temporary failure in name resolution",
+    "Network is unreachable",
+];
+
+/// What programs say that may not give files away.
+pub const NO_OWNERS: &[&str] = &[
+    "Cannot change ownership to uid",
+    "changing ownership of",
+    "lchown",
+];
+
+/// What programs say of a variable that is not there.
+pub const NO_VARIABLE: &[&str] = &[
+    "KeyError",
+    "unbound variable",
+    "not set",
+    "nvironment variable",
+];
+
+pub fn says(message: &str, one_of: &[&str]) -> bool {
+    one_of.iter().any(|said| message.contains(said))
+}
+
+/// The program that Prism or a shell did not find.
+pub fn not_found(message: &str) -> Option<&str> {
+    if let Some((_, rest)) = message.split_once("program not found: ") {
+        return rest.split(';').next();
+    }
+    let (before, _) = message
+        .split_once(": command not found")
+        .or_else(|| message.split_once(": not found"))?;
+    before.rsplit(char::is_whitespace).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_java_that_was_refused_memory_is_known_by_either_of_its_outputs() {
+        let warning = "OpenJDK 64-Bit Server VM warning: INFO: os::commit_memory(0x00007e798c000000, 966367641600, 0) failed; error='Not enough space' (errno=12)";
+        let report = "# There is insufficient memory for the Java Runtime Environment to continue.";
+        assert!([warning, report].iter().all(|said| says(said, NO_MEMORY)));
+    }
+}

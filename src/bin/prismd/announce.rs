@@ -1,7 +1,7 @@
 //! Tells people, systemd and `prismctl` that a server is ready and how to reach it, and keeps its context true while it runs.
 
-use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
 
 use prism_cli::context::{self, Context, ContextError};
 use prism_node::{Credentials, Node};
@@ -9,8 +9,8 @@ use prism_types::Name;
 use tokio::sync::watch;
 
 use crate::caveats::caveats;
-use crate::notify;
 use crate::settings::{Mode, Settings};
+use crate::{notify, output};
 
 /// The API's address, as those who use it from here write it.
 fn reached(node: &Node) -> String {
@@ -45,6 +45,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
     let api = reached(node);
     let mut credentials = node.credentials.clone();
     let own = context_of(&api, &credentials.borrow_and_update());
+    let add = context::note_how_to_add(&settings.data_dir, &node.name, &own);
     let (saved, before) = match settings.mode {
         Mode::Dev => {
             let (path, name, before) = context::save_dev(own.clone())?;
@@ -73,18 +74,15 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         ),
         Err(why) => {
             tracing::warn!("prismctl does not know this server here: {why}");
-            let pin = own
-                .pin
-                .as_ref()
-                .map_or_else(String::new, |pin| format!(" --pin {pin}"));
-            format!(
-                "none; make one with: prismctl context add {} --api {api}{pin} --token-file {}",
-                node.name,
-                settings.data_dir.join("token").display()
-            )
+            format!("none; make one with: {add}")
         }
     };
-    tokio::spawn(follow(own, credentials));
+    tokio::spawn(follow(
+        own,
+        credentials,
+        settings.data_dir.clone(),
+        node.name.clone(),
+    ));
     notify::ready();
     let (data, ends) = (
         settings.data_dir.display(),
@@ -93,17 +91,21 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
         format!("\n  members  come to {address}; let one join with: prismctl server join-token")
     });
-    // Whoever started it may not listen any more; that is no reason to end.
-    let _ = writeln!(
-        std::io::stdout(),
+    output::greet(&format!(
         "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}\n  try      prismctl info\n  {ends}"
-    );
+    ));
     Ok(before)
 }
 
-async fn follow(mut old: Context, mut credentials: watch::Receiver<Credentials>) {
+async fn follow(
+    mut old: Context,
+    mut credentials: watch::Receiver<Credentials>,
+    data: PathBuf,
+    name: Name,
+) {
     while credentials.changed().await.is_ok() {
         let new = context_of(&old.api, &credentials.borrow_and_update());
+        context::note_how_to_add(&data, &name, &new);
         if let Err(why) = context::renew(&old, &new) {
             tracing::warn!(%why, pin = new.pin, "prismctl on this machine does not have the new pin or token");
         }

@@ -4,9 +4,6 @@ use prism_node::PlainInstead;
 
 use crate::settings::{Mode, Settings};
 
-/// The kind of file system that containers have as their own.
-const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
-
 pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let cannot = match lacking {
         PlainInstead::All => Some(
@@ -33,7 +30,7 @@ fn after_stop(settings: &Settings) -> String {
     }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
-    if contained && rustix::fs::statfs(&settings.data_dir).is_ok_and(|fs| fs.f_type == OVERLAY) {
+    if contained && prism_sandbox::is_overlay(&settings.data_dir) {
         return "warning: its data is on no volume, and is lost when this container is replaced"
             .to_owned();
     }

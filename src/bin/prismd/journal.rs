@@ -1,56 +1,108 @@
-//! Standard error where systemd's journal reads it: each line begins with how serious it is, for `journalctl -p`.
+//! The log on standard error. Where systemd's journal reads it, each line begins with how serious it is, for `journalctl -p`. Lines that
+//! nobody takes are dropped and counted: the daemon does not wait for its log.
 
 use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::output::{self, PATIENCE};
+
 /// Makes writers to standard error.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Stderr {
     journal: bool,
+    json: bool,
+    gap: Mutex<Gap>,
+}
+
+/// What is missing since the last whole line.
+#[derive(Debug, Default)]
+struct Gap {
+    lines: u64,
+    /// Whether a part of one was written.
+    is_open: bool,
 }
 
 impl Stderr {
     /// Looks who reads it.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(json: bool) -> Self {
         Self {
             journal: prism_cli::is_journal(),
+            json,
+            gap: Mutex::default(),
         }
     }
-}
 
-/// A writer of one line, with what is to stand before it.
-#[derive(Debug)]
-pub(crate) struct Line(&'static str);
-
-impl Write for Line {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut to = io::stderr().lock();
-        to.write_all(std::mem::take(&mut self.0).as_bytes())?;
-        to.write_all(line)?;
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
-    }
-}
-
-impl MakeWriter<'_> for Stderr {
-    type Writer = Line;
-
-    fn make_writer(&self) -> Line {
-        Line("")
-    }
-
-    fn make_writer_for(&self, meta: &Metadata<'_>) -> Line {
-        Line(match *meta.level() {
+    fn mark(&self, level: Level) -> &'static str {
+        match level {
             _ if !self.journal => "",
             Level::ERROR => "<3>",
             Level::WARN => "<4>",
             Level::INFO => "<6>",
             Level::DEBUG | Level::TRACE => "<7>",
-        })
+        }
+    }
+
+    /// The line that stands for those that are missing.
+    fn notice(&self, gap: &Gap) -> String {
+        let (end, mark) = (if gap.is_open { "\n" } else { "" }, self.mark(Level::WARN));
+        let text = format!("lines of the log that could not be written: {}", gap.lines);
+        match self.json {
+            _ if gap.lines == 0 => String::new(),
+            true => {
+                format!("{end}{mark}{{\"level\":\"WARN\",\"fields\":{{\"message\":\"{text}\"}}}}\n")
+            }
+            false => format!("{end}{mark}WARN {text}\n"),
+        }
+    }
+}
+
+/// A writer of one line.
+#[derive(Debug)]
+pub(crate) struct Line<'a>(&'a Stderr, Level);
+
+impl Write for Line<'_> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let Self(log, level) = self;
+        let mut gap = log.gap.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = [
+            log.notice(&gap).as_bytes(),
+            log.mark(*level).as_bytes(),
+            line,
+        ]
+        .concat();
+        let patience = if gap.lines == 0 {
+            PATIENCE
+        } else {
+            Duration::ZERO
+        };
+        match output::write(io::stderr().as_fd(), &text, patience) {
+            all if all == text.len() => *gap = Gap::default(),
+            part => {
+                gap.lines += 1;
+                gap.is_open |= part > 0;
+            }
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<'a> MakeWriter<'a> for Stderr {
+    type Writer = Line<'a>;
+
+    fn make_writer(&'a self) -> Line<'a> {
+        Line(self, Level::INFO)
+    }
+
+    fn make_writer_for(&'a self, meta: &Metadata<'_>) -> Line<'a> {
+        Line(self, *meta.level())
     }
 }

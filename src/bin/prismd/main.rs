@@ -14,6 +14,7 @@ mod etcd;
 mod issuer;
 mod journal;
 mod notify;
+mod output;
 mod places;
 mod settings;
 mod signals;
@@ -56,15 +57,20 @@ fn main() -> ExitCode {
     if let Some(done) = without_server(&args) {
         return done;
     }
+    let unread = places::unread_settings(&args);
     let settings = match Settings::read(args) {
         Ok(settings) => settings,
         Err(message) => {
-            let message = format!("{message}; nothing was started");
+            let unread = unread.map(|why| format!("; {why}")).unwrap_or_default();
+            let message = format!("{message}{unread}; nothing was started");
             let code = Fault::Usage.as_code();
             return prism_cli::fail(code, EXIT_USAGE, &message, Some("prismd --help"));
         }
     };
     start_logging(&settings);
+    if let Some(why) = unread {
+        tracing::warn!("{why}");
+    }
     match armed {
         Ok(Some(faults)) => tracing::warn!(
             faults,
@@ -157,7 +163,7 @@ fn start_logging(settings: &Settings) {
         .with_default(level)
         .with_target("openraft", level.min(LevelFilter::WARN));
     let log = tracing_subscriber::fmt::layer()
-        .with_writer(journal::Stderr::new())
+        .with_writer(journal::Stderr::new(settings.log_json))
         // Told to standard error itself, which panics where that cannot be written, such as a file on a full disk.
         .log_internal_errors(false);
     let registry = tracing_subscriber::registry();
@@ -299,13 +305,11 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
     }
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
-    // Whoever started it may not listen any more; that is no reason to end.
-    let _ = writeln!(
-        std::io::stdout(),
+    output::greet(&format!(
         "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  \
          {}",
         caveats(&settings, node.lacking())
-    );
+    ));
     end.asked().await;
     tracing::info!("stopping");
     node.stop().await;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use prism_cli::dirs;
 use prism_types::Fault;
 
+use crate::args::Args;
 use crate::settings::Mode;
 
 /// Where data is, which must be the same place at the next start.
@@ -94,6 +95,14 @@ fn default_data_dir(mode: Mode) -> Result<PathBuf, String> {
         Mode::Bootstrap | Mode::Join | Mode::Expect => "server",
         Mode::Worker => "worker",
     }))
+}
+
+/// What to say where root starts a node at the usual place without the settings of the machine, which only its service names by itself.
+pub(crate) fn unread_settings(args: &Args) -> Option<String> {
+    let is_apart = args.command.is_some() || args.config.is_some() || args.data_dir.is_some();
+    let file = dirs::SETTINGS;
+    (!is_apart && dirs::has_settings())
+        .then(|| format!("{file} is not read unless it is named: prismd --config {file}"))
 }
 
 /// Warns where a server of its own starts beside the data of a worker, as when the settings or variables that made it one are lost.

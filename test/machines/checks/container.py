@@ -54,6 +54,12 @@ def relative():
     assert "--volume .venv" in said and "--file" not in said, said
 
 
+@check("a plain task whose script names /work is told that this is not its directory", PLAIN)
+def work_directory():
+    said = run("echo 'ls /work || true' > lists.sh; prismctl run --local lists.sh")
+    assert "lists.sh names /work" in said, said
+
+
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)

@@ -40,6 +40,10 @@ pub const NO_PROC: &str = "/proc is not mounted here: mount -t proc proc /proc";
 pub const ELSEWHERE: &str =
     "mount it with exec, or keep the data elsewhere (XDG_STATE_HOME, prismd --data-dir)";
 
+const FILTER: &str = "no sandbox can be made; this process has a filter of system calls (seccomp), as a container, a Flatpak or a service with \
+                      RestrictNamespaces= or SystemCallFilter= has: lift it, or run plain processes: `prismctl run` does, and a server with \
+                      --allow-plain for jobs with `isolation: none`";
+
 const OTHER: &str = "no sandbox can be made; what is missing below says why";
 
 /// What is lost without any sandbox, and what would help.
@@ -61,6 +65,8 @@ pub fn no_sandbox() -> String {
         USERNS
     } else if user && is_older_than((5, 11)) {
         OLD
+    } else if has_filter() {
+        FILTER
     } else {
         OTHER
     };
@@ -159,6 +165,20 @@ pub fn in_container() -> bool {
         || Path::new("/run/.containerenv").exists()
         || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         || std::env::var_os("container").is_some()
+        || Path::new("/run/secrets/kubernetes.io").exists()
+        // containerd and BuildKit leave no mark. A system that was booted from a stick has such a root too, and systemd.
+        || is_overlay(Path::new("/")) && !Path::new("/run/systemd/system").exists()
+}
+
+/// Whether a path is on the kind of file system that containers have as their own.
+pub fn is_overlay(path: &Path) -> bool {
+    const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
+    rustix::fs::statfs(path).is_ok_and(|fs| fs.f_type == OVERLAY)
+}
+
+fn has_filter() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    status.lines().any(|line| line == "Seccomp:\t2")
 }
 
 fn is_older_than(version: (u32, u32)) -> bool {

@@ -5,16 +5,18 @@ use std::path::Path;
 
 use prism_spec::TASK_PATH;
 
-/// Variables that say who this is, where programs and libraries are, and how the network is reached.
+/// Variables that say who this is, where programs and libraries are, which GPUs are theirs, and how the network is reached.
 const PASSED_ON: &[&str] = &[
     "ALL_PROXY",
     "CLASSPATH",
     "CONDA_PREFIX",
+    "CUDA_VISIBLE_DEVICES",
     "CURL_CA_BUNDLE",
     "GEM_HOME",
     "GEM_PATH",
     "GIT_SSL_CAINFO",
     "GOROOT",
+    "HIP_VISIBLE_DEVICES",
     "HTTPS_PROXY",
     "HTTP_PROXY",
     "JAVA_HOME",
@@ -29,6 +31,7 @@ const PASSED_ON: &[&str] = &[
     "PIP_INDEX_URL",
     "PYTHONPATH",
     "REQUESTS_CA_BUNDLE",
+    "ROCR_VISIBLE_DEVICES",
     "R_LIBS",
     "R_LIBS_USER",
     "SSL_CERT_DIR",

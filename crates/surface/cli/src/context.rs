@@ -423,6 +423,23 @@ impl ContextError {
     }
 }
 
+/// In a server's data directory: the command that makes it known to a `prismctl` that lacks its context.
+pub const ADD_CONTEXT: &str = "add-context";
+
+/// Answers that command, and keeps it there if it can.
+pub fn note_how_to_add(data: &Path, name: &Name, own: &Context) -> String {
+    let pin = own.pin.as_ref().map(|pin| format!(" --pin {pin}"));
+    let token = data.join("token").display().to_string();
+    let command = format!(
+        "prismctl context add {name} --api {}{} --token-file {}",
+        crate::output::text::quoted(&own.api),
+        pin.unwrap_or_default(),
+        crate::output::text::quoted(&token)
+    );
+    let _only_a_hint_lacks_it = std::fs::write(data.join(ADD_CONTEXT), format!("{command}\n"));
+    command
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

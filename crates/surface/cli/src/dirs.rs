@@ -93,7 +93,7 @@ fn own_part(dir: PathBuf) -> PathBuf {
 }
 
 /// Where packages put the settings of the machine's own server.
-const SETTINGS: &str = "/etc/prism/prism.toml";
+pub const SETTINGS: &str = "/etc/prism/prism.toml";
 const OF_MACHINE: &str = "/var/lib/prism";
 /// What every container may write in.
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -129,6 +129,11 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         }
     };
     Ok(base)
+}
+
+/// Whether this is root on a machine that has such settings.
+pub fn has_settings() -> bool {
+    rustix::process::geteuid().is_root() && Path::new(SETTINGS).exists()
 }
 
 /// Where the settings of the machine's own server put its data, for root, whose server that is.

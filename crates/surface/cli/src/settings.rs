@@ -246,10 +246,18 @@ fn node_of_machine() -> Option<String> {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
     let own = crate::dirs::of_settings().unwrap_or_else(|| data.join("server"));
-    if prism_node::is_running(&own) && std::fs::File::open(own.join("token")).is_ok() {
+    if prism_node::is_running(&own)
+        && std::fs::File::open(own.join("token")).is_ok()
+        && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
+    {
+        let other = match prism_sandbox::in_container() {
+            true => " (if it is in another container: docker exec NAME prismctl …)",
+            false => "",
+        };
         return Some(format!(
-            "a server runs from {}, and writes its context anew when it is restarted, which ends no work",
-            own.display()
+            "a server runs from {}{other}; make it known with `{}`",
+            own.display(),
+            command.trim_end()
         ));
     }
     let owner = std::fs::metadata(data.join("server")).ok()?.uid();
@@ -263,6 +271,7 @@ fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     let there = |path: &str| std::path::Path::new(path).exists();
     let service = there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system");
     match (service, rustix::process::geteuid().is_root(), is_own) {
+        (false, true, _) if crate::dirs::has_settings() => "prismd --config /etc/prism/prism.toml",
         (false, ..) => otherwise,
         (true, true, _) => "systemctl start prismd",
         (true, false, true) => "systemctl --user start prismd",

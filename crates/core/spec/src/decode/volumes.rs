@@ -104,6 +104,9 @@ pub(super) fn place(at: &str) -> Result<String, String> {
                 .is_some_and(|r| r.starts_with('/'))
     });
     match taken {
+        Some(&"/dev") => Err(format!(
+            "{place} is in /dev, and sandboxes have no devices of the machine; `isolation: none` has them"
+        )),
         Some(taken) => Err(format!(
             "{place} is in {taken}, where tasks have something else"
         )),

@@ -19,6 +19,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if said(NO_NETWORK) {
         out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
     }
+    if let Some(device) = message.and_then(device) {
+        out.note(&format!("a task has none of this machine's devices, such as {device}: run it with --isolation none"));
+    }
     if spec.image != ImageRef::Host {
         return;
     }
@@ -29,6 +32,20 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
         out.note(&hint);
     }
+}
+
+/// Something in `/dev` that a task did not find, though it is here.
+fn device(message: &str) -> Option<&str> {
+    let lines = message.lines().filter(|line| says(line, NO_FILE));
+    let mut words =
+        lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "'\"`:;,()".contains(c)));
+    let of_all = [
+        "null", "zero", "stdin", "stdout", "stderr", "urandom", "tty",
+    ];
+    words.find(|word| {
+        let name = word.strip_prefix("/dev/");
+        name.is_some_and(|name| !of_all.contains(&name)) && Path::new(word).exists()
+    })
 }
 
 /// A file or folder that a task did not find, though it is here.
@@ -143,6 +160,8 @@ mod tests {
         assert!(hint(&absent, None).unwrap().contains(&here));
         let file = format!("[Errno 2] No such file or directory: '{here}'");
         assert!(hint(&file, None).unwrap().contains("isolation: none"));
+        assert_eq!(device("cat: /dev/full: No such file"), Some("/dev/full"));
+        assert_eq!(device("sh: a >/dev/null: No such file"), None);
         for other in ["program not found: nowhere; x", "ValueError: bad"] {
             assert_eq!(hint(other, Some("/home/me/env")), None);
         }

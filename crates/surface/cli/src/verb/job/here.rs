@@ -55,7 +55,7 @@ async fn show(
     if !run::all(out).await.iter().any(&is_meant) {
         return None;
     }
-    out.note("no server is there; these ran on this machine without one");
+    out.note("no server is known or reached; these ran on this machine without one");
     let shown = repeat(out, list.watch, async || {
         let mut jobs = run::all(out).await;
         jobs.retain(|job| is_meant(job) && which.takes(job));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_node::{EmbedConfig, Embedded, PlainInstead};
-use prism_spec::{IsolationSpec, JobSpec};
+use prism_spec::{IsolationSpec, Submission};
 use prism_types::Resources;
 
 use super::home::Home;
@@ -22,17 +22,18 @@ pub struct Node {
     runs_plain: bool,
 }
 
-/// Starts it on a free loopback port, with its data in `data` and this much of the machine. Says what `job` will lack there.
+/// Starts it on a free loopback port, with its data in `data` and this much of the machine. Says what the job will lack there.
 ///
 /// # Errors
 /// When it cannot start: the message says what the machine lacks.
 pub async fn start(
     data: PathBuf,
     capacity: Resources,
-    job: Option<&JobSpec>,
+    submission: Option<&Submission>,
     out: &Out,
 ) -> Result<Node, Failure> {
-    job.map_or(Ok(()), crate::volumes::are_here)
+    submission
+        .map_or(Ok(()), |sent| crate::volumes::are_here(&sent.spec))
         .map_err(Failure::file)?;
     out.detail(&format!(
         "starting a node in this process; its data is in {}",
@@ -48,7 +49,7 @@ pub async fn start(
             Failure::defect(format!("cannot start a node on this machine: {e}")).code(e.code());
         failure.next("prismctl doctor says what this machine lacks")
     })?;
-    let Some(job) = job else {
+    let Some(submission) = submission else {
         let runs_plain = embedded.plain == PlainInstead::All;
         return Ok(Node {
             embedded,
@@ -56,6 +57,7 @@ pub async fn start(
             runs_plain,
         });
     };
+    let job = &submission.spec;
     let without = match embedded.plain {
         PlainInstead::All => Some("no sandbox can be made here"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(
@@ -68,8 +70,8 @@ pub async fn start(
             "{why}, so this runs as plain processes, which may do all that you may; `prismctl doctor` says what would change that"
         ));
     }
-    if !job.volumes.is_empty() && (without.is_some() || job.isolation == IsolationSpec::None) {
-        out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, `-h` for `tar`, and `-L` for `cp`, whose copy is else the original");
+    if without.is_some() || job.isolation == IsolationSpec::None {
+        super::plain::note_differences(submission, out);
     }
     Ok(Node {
         embedded,

@@ -10,6 +10,7 @@ mod home;
 mod limits;
 mod look;
 mod offer;
+mod plain;
 mod reach;
 mod result;
 mod room;
@@ -239,7 +240,7 @@ async fn here(
     }
     let started = interruptible(async {
         let share = home.take_share(&submission.spec, machine, out).await;
-        embedded::start(home.data(), share, Some(&submission.spec), out).await
+        embedded::start(home.data(), share, Some(submission), out).await
     });
     let Some(node) = started.await? else {
         out.note(&saved(submission));

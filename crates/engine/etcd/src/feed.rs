@@ -56,12 +56,12 @@ pub(crate) async fn run(engine: Arc<Engine>) {
             End::Behind(why) => {
                 tracing::info!(why, "the state is read anew from etcd");
                 if let Err(why) = again(&engine, mode).await {
-                    engine.mirror.table.stop(why);
+                    engine.mirror.stop(why);
                     return;
                 }
             }
             End::Wrong(why) => {
-                engine.mirror.table.stop(why);
+                engine.mirror.stop(why);
                 return;
             }
         }

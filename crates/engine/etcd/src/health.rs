@@ -10,11 +10,15 @@ use crate::engine::{Engine, Mode};
 use crate::error::{Fault, Kind, OpenError};
 use crate::feed;
 use crate::json::{Alarms, Header, Version};
+use crate::mirror::SET_BACK;
 
 /// How often the mirror is compared with etcd.
 const COMPARE: Duration = Duration::from_secs(2);
 /// How often alarms and versions are looked at.
 const LOOK: Duration = Duration::from_secs(30);
+
+/// So many times in a row etcd has to be behind the mirror: a member that was paused may answer once with old data.
+const BEHIND_MAX: u32 = 3;
 
 /// How etcd is, as far as is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,8 +109,20 @@ async fn alarms(client: &Client) -> Vec<String> {
 pub(crate) async fn run(engine: Arc<Engine>) {
     let mut looked: Option<Instant> = None;
     let mut compacted = (Instant::now(), 0);
+    let mut behind = 0;
     loop {
-        let unreachable = compare(&engine).await.err();
+        let compared = compare(&engine).await;
+        behind = if matches!(compared, Ok(false)) {
+            behind + 1
+        } else {
+            0
+        };
+        if behind >= BEHIND_MAX {
+            return engine
+                .mirror
+                .stop(format!("etcd holds less than it held before: {SET_BACK}"));
+        }
+        let unreachable = compared.err();
         let due = looked.is_none_or(|at| at.elapsed() >= LOOK);
         if due || unreachable.is_some() == engine.health().reachable {
             look(&engine, unreachable).await;
@@ -117,8 +133,8 @@ pub(crate) async fn run(engine: Arc<Engine>) {
     }
 }
 
-/// Whether the mirror is where etcd is; a watch that is silently dead shows here.
-async fn compare(engine: &Engine) -> Result<(), Fault> {
+/// Looks whether the mirror is where etcd is; a watch that is silently dead shows here. Answers whether etcd has all that the mirror has.
+async fn compare(engine: &Engine) -> Result<bool, Fault> {
     let before = engine.mirror.version();
     let version = feed::look(engine).await?;
     let reached = engine.mirror.reached(version);
@@ -129,7 +145,7 @@ async fn compare(engine: &Engine) -> Result<(), Fault> {
     if !in_time && stands && *engine.mode.borrow() == Mode::Follow {
         engine.poke.notify_one();
     }
-    Ok(())
+    Ok(version >= before)
 }
 
 async fn look(engine: &Engine, unreachable: Option<Fault>) {

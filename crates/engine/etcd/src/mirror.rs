@@ -10,6 +10,10 @@ use tokio::sync::watch;
 
 use crate::layout::{Head, Parts, Stamp, What};
 
+/// Why etcd may hold less than the mirror, and what helps.
+pub(crate) const SET_BACK: &str = "it was restored from an older backup, or somebody removed Prism's keys; what was written since is gone \
+                                   from it, start again to go on from what it holds";
+
 /// Entries of which it is remembered who wrote them.
 const RECENT: usize = 256;
 
@@ -112,6 +116,12 @@ impl Mirror {
         });
     }
 
+    /// Ends the store for good, and with it a leadership: an idle leader would not hear of it otherwise.
+    pub(crate) fn stop(&self, why: String) {
+        self.table.stop(why);
+        self.outdate(u64::MAX);
+    }
+
     /// Applies an entry that etcd holds since its revision `etcd`.
     pub(crate) fn apply(&self, etcd: i64, entry: &Entry) -> Applied {
         let mut at = self.lock();
@@ -173,8 +183,7 @@ impl Mirror {
         let (now, new) = (at.head.revision, position.head.revision);
         if position.version < at.version || new < now || position.head.fence < at.head.fence {
             return Err(format!(
-                "etcd holds revision {new} now and held {now} before: it was restored from an older backup, or somebody \
-                 removed Prism's keys; what was written since is gone from it, start again to go on from what it holds"
+                "etcd holds revision {new} now and held {now} before: {SET_BACK}"
             ));
         }
         if position.version == at.version {

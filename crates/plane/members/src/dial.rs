@@ -11,6 +11,7 @@ use prism_identity::{
 };
 use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
+use rustix::net::sockopt::set_tcp_user_timeout;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig};
 use tokio::net::TcpStream;
@@ -39,6 +40,10 @@ pub struct Joining {
     /// Whether it takes Vault to sign for the cluster; told by servers only, and refused when it is not so.
     pub by_vault: bool,
 }
+
+/// So long what a worker sends may go unacknowledged, as after its address has changed: it then dials again before its lease is over. The
+/// kernel of a leader that is only slow still acknowledges.
+const UNACKNOWLEDGED_MS: u32 = 7_000;
 
 /// A connection for a session.
 #[derive(Debug)]
@@ -335,7 +340,12 @@ pub fn dial_session(
     me: &Membership,
     trust: Arc<Trust>,
 ) -> BoxFuture<'_, Result<Dialled, MemberError>> {
-    dial(address, me, trust, alpn::SESSION)
+    Box::pin(async move {
+        let dialled = dial(address, me, trust, alpn::SESSION).await?;
+        let _silence_ends_it_later =
+            set_tcp_user_timeout(dialled.stream.get_ref().0, UNACKNOWLEDGED_MS);
+        Ok(dialled)
+    })
 }
 
 /// A connection between members, for what the protocol says.

@@ -40,3 +40,15 @@ fn as_root(lines: &str) {
         run(lines);
     }
 }
+
+/// For lines that make networks.
+fn in_own_network(lines: &str) {
+    if rustix::process::geteuid().is_root() {
+        let place = Place::new();
+        let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
+        let file = place.write("lines.sh", all);
+        place.bash(&format!(
+            "export -f $(compgen -A function); unshare -n bash -eu {file}"
+        ));
+    }
+}

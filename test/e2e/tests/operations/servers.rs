@@ -139,3 +139,20 @@ soon says '^s[23] .*leader' on s2 peer ls; on s2 server join-token --uses 5 > ne
 soon says connected tail -n 1 w1.log; crash s1"#,
     );
 }
+
+#[test]
+fn a_server_beneath_which_etcd_is_restored_ends_and_says_so() {
+    if !prism_store_kit::etcd::has_etcd() {
+        return;
+    }
+    run(
+        r#"url=http://$(address) peer=http://$(address); export ETCDCTL_ENDPOINTS=$url
+member=(--initial-cluster="default=$peer" --initial-advertise-peer-urls="$peer")
+etcd_on() { env -u ETCDCTL_ENDPOINTS etcd --data-dir="$1" "${member[@]}" --listen-peer-urls="$peer" --listen-client-urls="$url" --advertise-client-urls="$url" 2>> etcd.txt & pid[etcd]=$!; soon etcdctl endpoint health; }
+etcd_on old; store=(--store=etcd --etcd-endpoints="$url"); first
+etcdctl snapshot save saved; works s1; crash etcd
+etcdctl snapshot restore saved --data-dir=new "${member[@]}"; etcd_on new
+soon grep 'restored from an older backup' s1.log; ends 1 wait "${pid[s1]}"
+serve s1; works s1"#,
+    );
+}

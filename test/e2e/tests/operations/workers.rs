@@ -110,3 +110,18 @@ fails 'which is still there' timeout 60 prismd --data-dir=w1/data --join="$(door
 start w1; soon on s1 sandbox exec box -- test -e kept; on s1 sandbox rm box"#,
     );
 }
+
+#[test]
+fn a_worker_that_gets_another_address_keeps_its_work() {
+    crate::in_own_network(
+        r#"unshare -n sleep 600 & there="nsenter -t $! -n"
+soon eval "[ \$(readlink /proc/$!/ns/net) != $(readlink /proc/self/ns/net) ]"
+ip link add name a0 type veth peer name b0 netns $!; ip addr add 10.9.0.1/24 dev a0; ip link set a0 up
+$there sh -c 'ip link set lo up; ip addr add 10.9.0.2/24 dev b0; ip link set b0 up'
+serve s1 --bootstrap --name=s1 --serf=10.9.0.1:4200; on s1 node cordon s1; limited=$there worker s1 w1
+on s1 sandbox create --name box --cpu 50m
+$there sh -c 'ip addr del 10.9.0.2/24 dev b0; ip addr add 10.9.0.3/24 dev b0'
+soon eval '[ $(grep -c connected w1.log) = 2 ]'
+on s1 sandbox exec box -- true; lacks offline on s1 events; on s1 sandbox rm box"#,
+    );
+}

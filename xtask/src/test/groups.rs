@@ -161,7 +161,7 @@ pub const GROUPS: &[Group] = &[
         name: "containers",
         about: "Prism in plain Docker containers",
         needs_build: true,
-        beside: Beside::Waiting,
+        beside: Beside::Working,
         run: machines::containers,
     },
 ];

@@ -57,6 +57,20 @@ fn packages(repo: &Repo) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
+/// Makes the disks that are missing with what processor time others leave, and out of their sight. What fails here fails again at the
+/// boot, which tells why.
+pub fn make_disks(session: &Session<'_>) {
+    if cannot().is_some() {
+        return;
+    }
+    for suite in SUITES {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19", "unshare", "--mount"]);
+        command.arg(session.repo.root.join("test/machines/disk.sh"));
+        let _told_at_the_boot = session.run(command.arg(suite));
+    }
+}
+
 /// Boots each Debian and checks it, all at the same time.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     if let Some(why) = cannot() {

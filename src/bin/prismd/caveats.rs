@@ -30,8 +30,8 @@ fn after_stop(settings: &Settings) -> String {
     }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
-    if contained && prism_sandbox::is_overlay(&settings.data_dir) {
-        return "warning: its data is on no volume, and is lost when this container is replaced"
+    if prism_sandbox::goes_with_container(&settings.data_dir) {
+        return "warning: its data is on no volume with a name, and is lost when this container is replaced"
             .to_owned();
     }
     if ends_all {

@@ -170,7 +170,8 @@ fn start_logging(settings: &Settings) {
     if settings.log_json {
         registry.with(log.json().with_filter(filter)).init();
     } else {
-        let ansi = std::io::IsTerminal::is_terminal(&std::io::stderr());
+        let ansi = std::io::IsTerminal::is_terminal(&std::io::stderr())
+            && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
         registry
             .with(log.with_ansi(ansi).with_filter(filter))
             .init();

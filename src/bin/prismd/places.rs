@@ -10,18 +10,18 @@ use crate::settings::Mode;
 
 /// Where data is, which must be the same place at the next start.
 pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, String> {
-    let Some(given) = given else {
-        return default_data_dir(mode);
-    };
-    let data = whole(given)?;
-    if let Some(why) = dead_link(&data) {
+    let is_named = given.is_some();
+    let data = given.map_or_else(|| default_data_dir(mode), whole)?;
+    if let Some(why) = dead_link(&data).filter(|_| is_named) {
         return Err(format!("{why}: is its disk mounted?"));
     }
     let has_data = |dir: &Path| dir.join("format").exists();
     let beneath = ["server", "worker"].map(|name| data.join(name));
-    match beneath.iter().find(|place| has_data(place)) {
+    let above = data.parent().filter(|_| !is_named && mode != Mode::Dev);
+    let mut near = beneath.iter().map(PathBuf::as_path).chain(above);
+    match near.find(|place| has_data(place)) {
         Some(place) if !has_data(&data) => Err(format!(
-            "{} has no data, and {} has: was that meant?",
+            "{} has no data, and {} has: was that meant? Name the right one with --data-dir",
             data.display(),
             place.display()
         )),

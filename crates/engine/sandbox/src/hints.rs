@@ -170,8 +170,26 @@ pub fn in_container() -> bool {
         || is_overlay(Path::new("/")) && !Path::new("/run/systemd/system").exists()
 }
 
+/// Whether what is at a path is lost when this container is replaced: on its own file system, or on a volume without a name.
+pub fn goes_with_container(path: &Path) -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    in_container() && (is_overlay(path) || is_on_nameless_volume(&mounts, path))
+}
+
+fn is_on_nameless_volume(mounts: &str, path: &Path) -> bool {
+    let above = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(3);
+        let (source, at) = fields.next().zip(fields.next())?;
+        path.starts_with(at).then_some((at.len(), source))
+    });
+    let name = above
+        .max_by_key(|(length, _)| *length)
+        .and_then(|(_, source)| source.strip_suffix("/_data")?.rsplit('/').next());
+    name.is_some_and(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
+}
+
 /// Whether a path is on the kind of file system that containers have as their own.
-pub fn is_overlay(path: &Path) -> bool {
+fn is_overlay(path: &Path) -> bool {
     const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
     rustix::fs::statfs(path).is_ok_and(|fs| fs.f_type == OVERLAY)
 }
@@ -186,4 +204,20 @@ fn is_older_than(version: (u32, u32)) -> bool {
     let release = uname.release().to_string_lossy();
     let mut numbers = release.split(['.', '-']).map(|n| n.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < version
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_without_a_name_is_known_by_its_number() {
+        let mounts = |name: &str| {
+            format!("1 0 0:1 / / rw\n2 1 8:1 /docker/volumes/{name}/_data /var/lib/prism rw")
+        };
+        let (data, nameless) = (Path::new("/var/lib/prism/server"), mounts(&"a1".repeat(32)));
+        assert!(is_on_nameless_volume(&nameless, data));
+        assert!(!is_on_nameless_volume(&nameless, Path::new("/data")));
+        assert!(!is_on_nameless_volume(&mounts("prism"), data));
+    }
 }

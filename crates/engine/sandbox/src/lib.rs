@@ -43,7 +43,7 @@ pub mod transfer;
 pub use channel::open_channel;
 pub use client::{Config, ProcessRuntime};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
-pub use hints::{in_container, is_overlay};
+pub use hints::{goes_with_container, in_container};
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
 pub use probe::probe;
 pub use scratch::{fresh, recycle};

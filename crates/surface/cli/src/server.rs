@@ -70,13 +70,20 @@ impl Server {
     #[must_use]
     pub fn outlasting_reboots(mut self, globals: &crate::settings::Globals) -> Self {
         if globals.timeout.is_none() {
-            self.client = self.client.outlasting(Duration::from_secs(600), |address| {
-                use std::io::Write;
-                let _nobody_reads = writeln!(
-                    std::io::stderr(),
-                    "{address} is away, or has no leader; waiting up to 10 minutes for it"
-                );
-            });
+            self.client = self
+                .client
+                .outlasting(Duration::from_secs(600), |address, error| {
+                    use std::io::Write;
+                    let why = match error {
+                        ClientError::Api { body, .. } => {
+                            format!("{address} says: {}", body.message)
+                        }
+                        _ => format!("{address} is away, or has no leader"),
+                    };
+                    let why = crate::output::text::escape(&why);
+                    let _nobody_reads =
+                        writeln!(std::io::stderr(), "{why}; waiting up to 10 minutes");
+                });
         }
         self
     }

@@ -242,10 +242,15 @@ fn node_of_machine() -> Option<String> {
         ));
     }
     let data = crate::dirs::of_servers(false).ok()?;
-    if data.join("worker/node.json").exists() {
+    let named = std::env::var_os("PRISM_DATA_DIR").filter(|dir| !dir.is_empty());
+    let named = named
+        .map(std::path::PathBuf::from)
+        .or_else(crate::dirs::of_settings);
+    let is_worker = |dir| prism_node::started_as(dir) == Some(prism_node::StartedAs::Worker);
+    if data.join("worker/node.json").exists() || named.as_deref().is_some_and(is_worker) {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
-    let own = crate::dirs::of_settings().unwrap_or_else(|| data.join("server"));
+    let own = named.unwrap_or_else(|| data.join("server"));
     if prism_node::is_running(&own)
         && std::fs::File::open(own.join("token")).is_ok()
         && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
@@ -260,7 +265,7 @@ fn node_of_machine() -> Option<String> {
             command.trim_end()
         ));
     }
-    let owner = std::fs::metadata(data.join("server")).ok()?.uid();
+    let owner = std::fs::metadata(own).ok()?.uid();
     (owner != rustix::process::geteuid().as_raw())
         .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
 }

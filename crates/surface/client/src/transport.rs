@@ -27,11 +27,13 @@ use crate::{ClientError, Result};
 const ANSWER_MAX: usize = 256 << 20;
 /// Longest time between two tries.
 const PAUSE_MAX: Duration = Duration::from_millis(800);
+/// So long a read waits for a node that is not connected.
+const NODE_AWAY: Duration = Duration::from_secs(10);
 /// Longest time that a connection may take.
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// How much longer a read waits for a server that went away, and what says so.
-type Outage = (Duration, fn(&str));
+type Outage = (Duration, fn(&str, &ClientError));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
 /// A client of one server. Cheap to clone; clones share connections.
@@ -294,9 +296,9 @@ impl Client {
         self
     }
 
-    /// The same client, whose reads wait so much longer for a server that has answered and is gone. `tell` gets its address when they do.
+    /// The same client, whose reads wait so much longer for a server that has answered and is gone. `tell` gets its address and the last error when they do.
     #[must_use]
-    pub fn outlasting(mut self, outage: Duration, tell: fn(&str)) -> Self {
+    pub fn outlasting(mut self, outage: Duration, tell: fn(&str, &ClientError)) -> Self {
         self.outage = Some((outage, tell));
         self
     }
@@ -306,7 +308,8 @@ impl Client {
         if let Some(namespace) = &self.namespace {
             call.target = call.target.within(namespace);
         }
-        let mut deadline = Instant::now() + self.inner.timeout + call.patience;
+        let began = Instant::now();
+        let mut deadline = began + self.inner.timeout + call.patience;
         let mut outage = self.outage.filter(|_| call.method == Method::GET);
         let mut pause = Duration::from_millis(20);
         // Why it is not known what became of an earlier try: then no later one says that nothing was done.
@@ -329,6 +332,12 @@ impl Client {
                 Some(why) => self.after_unknown(error, &call, why),
                 None => error,
             };
+            // The server is there, and a node is not: only who follows waits longer than that takes to dial again.
+            let is_of_node = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost);
+            if is_of_node && call.method == Method::GET && !call.target.follows() {
+                deadline = deadline.min(began + NODE_AWAY);
+                outage = None;
+            }
             // Before a last try that could use up the time with connecting, or with waiting for a leader.
             if again
                 && !matches!(error, ClientError::Api { status: 429, .. })
@@ -336,7 +345,7 @@ impl Client {
                 && Instant::now() + pause + 2 * CONNECT_MAX >= deadline
                 && let Some((more, tell)) = outage.take()
             {
-                tell(self.address());
+                tell(self.address(), &error);
                 deadline += more;
             }
             if !again || Instant::now() + pause >= deadline {

@@ -65,6 +65,13 @@ impl Target {
         if on { self.query(name, "true") } else { self }
     }
 
+    /// Whether it asks for what is yet to come.
+    pub(crate) fn follows(&self) -> bool {
+        self.text
+            .split(['?', '&'])
+            .any(|part| part == "follow=true")
+    }
+
     /// Says in which namespace the name in the path is looked up, where there is one and nothing is said yet.
     pub(crate) fn within(self, namespace: &str) -> Self {
         const NAMED: &[&str] = &["jobs", "sweeps", "sandboxes", "explain"];

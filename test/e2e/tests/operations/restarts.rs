@@ -125,3 +125,19 @@ on other info 2> said || true
 eval "on other $(tr -s ' \n' ' ' < said | sed -n 's/.*`prismctl \(context add [^`]*token\)`.*/\1/p')"; on other info"#,
     );
 }
+
+#[test]
+fn a_task_has_its_grace_when_its_machine_ends_and_runs_again() {
+    run(r#"first --allow-plain
+submit s1 --name saves --isolation none -- "[ -e $PWD/saved ] && exit; trap 'sleep 1; touch $PWD/saved; exit' TERM; touch $PWD/begun; sleep 600 & wait"
+soon test -e begun; halt s1; prismd end --data-dir=s1/data; test -e saved
+serve s1 --allow-plain; on s1 job wait saves; says '"attempt": *2' on s1 job results saves -o json"#);
+}
+
+#[test]
+fn no_new_cluster_is_begun_one_level_from_the_data() {
+    run(
+        r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism s1; ln -s ../state/prism s1/data; first; halt s1
+fails 'was that meant' prismd --bootstrap --api=127.0.0.1:0"#,
+    );
+}

@@ -125,3 +125,11 @@ soon eval '[ $(grep -c connected w1.log) = 2 ]'
 on s1 sandbox exec box -- true; lacks offline on s1 events; on s1 sandbox rm box"#,
     );
 }
+
+#[test]
+fn output_on_a_worker_that_is_away_is_said_to_be_there() {
+    run(
+        r#"first; worker s1 w1; on s1 node cordon s1; submit s1 --name said --wait -- echo hello; halt w1
+PRISM_TIMEOUT= fails 'w1, which is not connected' env XDG_CONFIG_HOME=$PWD/s1 timeout 60 prismctl job logs said --task 0"#,
+    );
+}

@@ -19,6 +19,9 @@ use crate::wire::{Answer, Question, Reply, Request};
 /// Daemons that may be connected; one is usual.
 const MAX_PEERS: usize = 16;
 
+/// The most that a task has to save when its node ends: less than whoever asked for the end waits.
+const GRACE_AT_END: Millis = Millis(25_000);
+
 impl Supervisor {
     /// Lets daemons in.
     pub(super) fn accept(&mut self) {
@@ -156,17 +159,22 @@ impl Supervisor {
     pub(super) fn shut_down(&mut self) {
         self.stopping = true;
         let mut ids: Vec<RunId> = self.queue.iter().map(|l| l.id.clone()).collect();
-        // Tasks run again; sandboxes keep their files, so what is in them gets time to save.
-        let mut sandboxes = Vec::new();
+        let mut saving = Vec::new();
         for run in self.runs.iter().flatten() {
             match run.kind {
-                Kind::Sandbox => sandboxes.push(run.id.clone()),
-                Kind::Task | Kind::Plain => ids.push(run.id.clone()),
+                Kind::Sandbox => saving.push((run.id.clone(), prism_types::GRACE)),
+                // It has had its time.
+                Kind::Task | Kind::Plain if run.ending.is_some() => ids.push(run.id.clone()),
+                Kind::Task | Kind::Plain => {
+                    saving.push((run.id.clone(), run.grace.min(GRACE_AT_END)))
+                }
                 Kind::Exec(_) => {}
             }
         }
         self.stop(&ids, Millis(0));
-        self.stop(&sandboxes, prism_types::GRACE);
+        for (id, grace) in saving {
+            self.stop(&[id], grace);
+        }
     }
 
     fn answer(&mut self, question: Question) -> Result<Answer, RuntimeError> {

@@ -243,7 +243,7 @@ async fn here(
         embedded::start(home.data(), share, Some(submission), out).await
     });
     let Some(node) = started.await? else {
-        out.note(&saved(submission));
+        out.note(&saved(submission, home));
         return Ok(Exit::Interrupted);
     };
     let unseen = home.is_unfinished();
@@ -297,7 +297,7 @@ async fn here(
     .await?;
     let exit = over(home, lock, worked, ended.is_some(), out)?;
     if exit == Exit::Interrupted {
-        out.note(&saved(submission));
+        out.note(&saved(submission, home));
     }
     Ok(exit)
 }
@@ -330,13 +330,26 @@ fn over(
     }
 }
 
-fn saved(submission: &Submission) -> String {
+fn saved(submission: &Submission, home: &Home) -> String {
     let input = match submission.has_stdin() {
         true => " the same standard input and",
         false => "",
     };
+    let place = match prism_sandbox::goes_with_container(&home.dir) {
+        true => {
+            " for as long as this container is kept (docker run -v NAME:DIR keeps DIR for the next)"
+                .replace(
+                    "DIR",
+                    &crate::dirs::state()
+                        .unwrap_or_default()
+                        .display()
+                        .to_string(),
+                )
+        }
+        false => String::new(),
+    };
     format!(
-        "interrupted; the run is saved. Go on with{input}:\n  {}",
+        "interrupted; the run is saved{place}. Go on with{input}:\n  {}",
         resume_command(command_line())
     )
 }

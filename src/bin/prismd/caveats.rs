@@ -18,8 +18,13 @@ pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
         PlainInstead::None => None,
     };
     let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: sudo loginctl enable-linger $(id -un)");
+    let nameless = (settings.mode != Mode::Dev && prism_sandbox::goes_with_container(&settings.data_dir))
+        .then_some("warning: its data is on no volume with a name, and is lost when this container is replaced");
     let end = after_stop(settings);
-    let lines: Vec<&str> = [cannot, logout, Some(&end)].into_iter().flatten().collect();
+    let lines: Vec<&str> = [cannot, logout, nameless, Some(&end)]
+        .into_iter()
+        .flatten()
+        .collect();
     lines.join("\n  ")
 }
 
@@ -30,14 +35,13 @@ fn after_stop(settings: &Settings) -> String {
     }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
-    if prism_sandbox::goes_with_container(&settings.data_dir) {
-        return "warning: its data is on no volume with a name, and is lost when this container is replaced"
-            .to_owned();
-    }
     if ends_all {
         return "what it runs ends with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
+        Some(unit) if !prism_sandbox::has_user_unit() => format!(
+            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in one of the account's own (systemctl --user)"
+        ),
         Some(unit) => format!(
             "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (sudo loginctl enable-linger $(id -un); systemctl --user enable --now prismd)"
         ),

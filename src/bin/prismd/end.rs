@@ -107,6 +107,19 @@ pub(crate) fn warn_of_others(own: &Path, usual: &[PathBuf]) {
     }
 }
 
+/// Adds the data directories, wherever they are, in which work of this account runs without its server or worker.
+pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
+    for supervisor in prism_sandbox::supervised_directories() {
+        let data = supervisor
+            .parent()
+            .filter(|_| supervisor.ends_with("supervisor"));
+        if let Some(data) = data.filter(|data| !is_served(data) && !known.iter().any(|k| k == data))
+        {
+            known.push(data.to_owned());
+        }
+    }
+}
+
 /// Whether a server or worker runs there.
 fn is_served(data: &Path) -> bool {
     LOCKS.iter().any(|lock| is_held(&data.join(lock)))

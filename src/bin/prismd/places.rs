@@ -46,6 +46,13 @@ pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
     let dead_link = dead_link(data);
     let (why, next) = if let Some(why) = &dead_link {
         (why.as_str(), "mount its disk".to_owned())
+    } else if code == Fault::DataDir.as_code() && crate::notify::is_service() && is_read_only(data)
+    {
+        let next = format!(
+            "see its disk; under ProtectSystem= or ProtectHome= add ReadWritePaths={} with: systemctl edit prismd",
+            data.display()
+        );
+        ("it is read-only to this service", next)
     } else if code == Fault::DataDir.as_code() {
         let whose = dirs::of_another(data)?;
         let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
@@ -59,6 +66,13 @@ pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
     let data = data.display();
     let message = format!("cannot use the data directory {data}: {why}; nothing was started");
     Some((message, next))
+}
+
+fn is_read_only(data: &Path) -> bool {
+    let there = data
+        .ancestors()
+        .find_map(|dir| rustix::fs::statvfs(dir).ok());
+    there.is_some_and(|fs| fs.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }
 
 /// Whether this is a container without another `prismd`, apart from a first process in front of this one.

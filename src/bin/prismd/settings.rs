@@ -114,6 +114,16 @@ impl Args {
             // The machine's settings may have been edited since its server was started, so they are only one more place to look.
             None => default_data_dirs().map(|mut all| {
                 all.extend(prism_cli::dirs::of_settings().filter(|data| !all.contains(data)));
+                // Who names a place for state keeps apart from the rest, and files are removed only where they are expected.
+                let only_ends = matches!(
+                    self.command,
+                    Some(Verb::End {
+                        remove_files: false
+                    })
+                );
+                if only_ends && prism_cli::dirs::told("XDG_STATE_HOME").is_none() {
+                    crate::end::add_abandoned(&mut all);
+                }
                 (all, false)
             }),
         }))

@@ -80,6 +80,17 @@ def top_folder():
     run(["prismctl", "run", "--local", "--isolation", "none", "--", "cd /checks"])
 
 
+@check("prismd end finds what a server with a directory of its own has left", OPEN and not ACCOUNT)
+def left():
+    env = "unset XDG_STATE_HOME; export XDG_CONFIG_HOME=$PWD/own;"
+    run(f"{env} nohup prismd --bootstrap --api=127.0.0.1:0 --allow-plain --data-dir=$PWD/data > server 2>&1 & echo $! > pid")
+    until(lambda: "is ready" in run("cat server"), "a server")
+    run(f"{env} prismctl job submit --isolation none -- sleep 601")
+    until(lambda: run("pgrep -fx 'sleep 601'", status=None), "its task")
+    run("kill $(cat pid)")
+    until(lambda: "ran here: 1" in run(f"{env} prismd end", status=None), "the end of its task")
+
+
 @check("doctor in an open container says that sandboxes run", OPEN)
 def doctor():
     run("prismctl doctor")

@@ -78,6 +78,13 @@ def large_id():
     assert "belongs to the id 1234567" in said, said
 
 
+@check("a task above its memory is killed though the kernel may not kill who started it", ROOT, on="bullseye-root")
+def unkillable():
+    task = "python3 -c 'bytes([1]) * (200 << 20)'"
+    said = run(f"echo -1000 > /proc/self/oom_score_adj; prismctl run --local --memory 64Mi --time-limit 3m -- {task}", status=1)
+    assert "out_of_memory" in said, said
+
+
 @check("a sweep of real digits names the best beam", on="bookworm-root")
 def digits():
     run("prismctl example digits")

@@ -18,14 +18,14 @@ const CONTAINER: &str = "no sandbox can be made; allow this container to make th
                          run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
 
 const APPARMOR: &str = "no sandbox can be made; this distribution lets only programs with an AppArmor profile make user namespaces: install the \
-                        prism package, which brings one, or allow all: sysctl kernel.apparmor_restrict_unprivileged_userns=0";
+                        prism package, which brings one, or allow all: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0";
 
-const USERNS: &str = "no sandbox can be made by an ordinary account; allow user namespaces: sysctl kernel.unprivileged_userns_clone=1";
+const USERNS: &str = "no sandbox can be made by an ordinary account; allow user namespaces: sudo sysctl kernel.unprivileged_userns_clone=1";
 
 const OLD: &str = "no sandbox can be made by an ordinary account before Linux 5.11; run it as root, or plain processes: `prismctl run` does, and \
                    a server with --allow-plain for jobs with `isolation: none`";
 
-const NONE: &str = "no sandbox can be made; this machine allows no user namespaces, as some guides to hardening ask for: sysctl \
+const NONE: &str = "no sandbox can be made; this machine allows no user namespaces, as some guides to hardening ask for: sudo sysctl \
                     user.max_user_namespaces=15000, or run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with \
                     `isolation: none`";
 
@@ -73,19 +73,34 @@ pub fn no_sandbox() -> String {
     hint.to_owned()
 }
 
+/// Whether accounts have a service for a server of their own, which cargo does not install.
+pub fn has_user_unit() -> bool {
+    Path::new("/usr/lib/systemd/user/prismd.service").exists()
+}
+
 /// What would bring control groups.
 pub fn no_groups() -> &'static str {
     let of_kernel = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers");
+    let has_systemd = Path::new("/run/systemd/system").exists() && of_kernel.is_ok();
     if in_container() {
         "the container's own limits still hold for all together; limits for each take a /sys/fs/cgroup that may be written"
     } else if of_kernel.is_ok_and(|all| !all.split_whitespace().any(|c| c == "memory")) {
         "this kernel runs without its memory controller: add cgroup_enable=memory to its command line (/boot/firmware/cmdline.txt on a Raspberry Pi), take cgroup_disable=memory out, and reboot"
-    } else if Path::new("/run/systemd/system").exists()
-        && Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
-    {
+    } else if has_systemd && !has_user_unit() {
+        "systemd gives groups to a real login (not su, sudo -u or cron) and to a service with Delegate=yes"
+    } else if has_systemd {
         "systemd gives groups to a real login (not su, sudo -u or cron), to a service with Delegate=yes, and to an account's own server: sudo loginctl enable-linger $(id -un); XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user enable --now prismd"
     } else {
         "hand down a control group that may be written"
+    }
+}
+
+/// What to add where a process of ours has died with this wait status.
+pub fn how_it_died(status: Option<i32>) -> String {
+    match status.filter(|raw| libc::WIFSIGNALED(*raw)).map(|raw| libc::WTERMSIG(raw)) {
+        Some(libc::SIGSYS) => ": a filter of system calls killed it, as a service's SystemCallFilter= does (systemctl cat prismd); sandboxes are made with calls that it forbids".to_owned(),
+        Some(signal) => format!(": {}", prism_types::signal_text(signal)),
+        None => String::new(),
     }
 }
 

@@ -43,8 +43,10 @@ pub mod transfer;
 pub use channel::open_channel;
 pub use client::{Config, ProcessRuntime};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
-pub use hints::{goes_with_container, in_container};
+pub use hints::{goes_with_container, has_user_unit, in_container};
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
 pub use probe::probe;
 pub use scratch::{fresh, recycle};
-pub use supervisor::{maybe_supervise, shared_service, still_runs, supervisor_main};
+pub use supervisor::{
+    maybe_supervise, shared_service, still_runs, supervised_directories, supervisor_main,
+};

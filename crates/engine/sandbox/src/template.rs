@@ -140,7 +140,11 @@ impl Template {
                 let _ = from.read_to_string(&mut said);
                 let opened = fs::File::open(format!("/proc/{pid}/ns/mnt"));
                 let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
-                let _ = process::reap(Some(pid), true);
+                let ended = process::reap(Some(pid), true).ok().flatten();
+                if said.is_empty() {
+                    let how = crate::hints::how_it_died(ended.map(|ended| ended.status));
+                    said = format!("its process died{how}");
+                }
                 if said != "ok" {
                     return Err(format!("prepare the template of sandboxes: {said}"));
                 }

@@ -62,7 +62,7 @@ pub fn config() -> Option<PathBuf> {
 /// `~/.config/prism`, if the variable names another place and this account may have a service, which does not see it.
 pub fn usual_config() -> Option<PathBuf> {
     let has_service = Path::new("/run/systemd/system").exists()
-        && Path::new("/usr/lib/systemd/user/prismd.service").exists()
+        && prism_sandbox::has_user_unit()
         && !rustix::process::geteuid().is_root();
     let named = told("XDG_CONFIG_HOME").filter(|_| has_service)?;
     home(".config").filter(|usual| *usual != named)

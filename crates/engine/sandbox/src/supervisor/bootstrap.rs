@@ -99,7 +99,7 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
     }
     let (mut from, to) = io::pipe().map_err(|e| e.to_string())?;
     match process::fork(proof, 0, None).map_err(|e| format!("fork: {e}"))? {
-        Fork::Parent(_) => {
+        Fork::Parent(child) => {
             drop(to);
             let mut said = String::new();
             let _ = from.read_to_string(&mut said);
@@ -107,7 +107,13 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
                 process::exit(0);
             }
             if said.is_empty() {
-                "the supervisor died while it started".clone_into(&mut said);
+                // Its pipe closes a moment before it is over. It may also live on, as the heir of what has died.
+                let ended = (0..20).find_map(|_| {
+                    std::thread::sleep(std::time::Duration::from_millis(10));
+                    process::reap(Some(child), false).ok().flatten()
+                });
+                let how = hints::how_it_died(ended.map(|ended| ended.status));
+                said = format!("the supervisor died while it started{how}");
             }
             Err(said)
         }
@@ -144,6 +150,7 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     rustix::process::setsid().map_err(|e| format!("start a session: {e}"))?;
     close_others(ready).map_err(|e| format!("close inherited descriptors: {e}"))?;
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
+    become_killable();
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
     let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
@@ -188,6 +195,14 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
         .args([uid.to_string(), gid.to_string()])
         .exec();
     Err(format!("start again inside the user namespace: {error}"))
+}
+
+/// Work inherits this. What the kernel may not kill, as with a service's `OOMScoreAdjust=-1000`, hangs at its memory limit.
+fn become_killable() {
+    const SCORE: &str = "/proc/self/oom_score_adj";
+    if fs::read_to_string(SCORE).is_ok_and(|score| score.starts_with('-')) {
+        let _raising_takes_no_rights = fs::write(SCORE, "0");
+    }
 }
 
 fn close_others(keep: &File) -> io::Result<()> {

@@ -11,6 +11,7 @@ mod claims;
 mod disk;
 mod ending;
 mod floods;
+mod found;
 mod full;
 mod heir;
 mod holder;
@@ -44,6 +45,8 @@ mod unheard;
 mod unsaved;
 mod unseen;
 mod waiting;
+
+pub use found::supervised_directories;
 
 pub(crate) use bootstrap::COMMAND;
 pub(crate) use disk::{BEYOND, files, room_in};

@@ -17,12 +17,12 @@ pub fn troubles() -> Vec<Capability> {
 
 fn trouble(name: &str, scope: &str) -> Option<Capability> {
     let shown = output(&format!(
-        "systemctl{scope} show prismd.service --property=ActiveState,NRestarts,Requires"
+        "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires"
     ));
     let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
     let found = match (value("ActiveState=")?, value("NRestarts=")) {
         ("failed", _) => "has failed",
-        ("activating", Some("0")) => "is not ready",
+        ("activating", Some("0")) if value("SubState=") != Some("auto-restart") => "is not ready",
         ("activating", _) => "fails and is started again",
         ("inactive", _) if scope.is_empty() => return without_disk(name, value("Requires=")?),
         _ => return None,
@@ -33,11 +33,15 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
     // An error's further lines are indented.
     let last = journal.lines().rfind(|line| !line.starts_with(' '));
     let said = last.map_or_else(String::new, |line| format!("; it said last: {line}"));
+    let sudo = match scope.is_empty() && !rustix::process::geteuid().is_root() {
+        true => "sudo ",
+        false => "",
+    };
     Some(Capability {
         name: name.to_owned(),
         works: false,
         found: format!("prismd.service {found}"),
-        lost: format!("prismd.service {found}{said}; see: journalctl{scope} -u prismd"),
+        lost: format!("prismd.service {found}{said}; see: {sudo}journalctl{scope} -u prismd"),
         required: false,
     })
 }

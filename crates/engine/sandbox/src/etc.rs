@@ -24,8 +24,10 @@ const OWN: &[(&str, &str)] = &[
     ("security/limits.conf", ""),
     ("hosts", "127.0.0.1 localhost\n::1 localhost\n"),
     ("resolv.conf", ""),
-    // Root and the other users share it.
-    ("gitconfig", "[safe]\n\tdirectory = /work\n"),
+    // Root and the other users share their repositories.
+    ("gitconfig", "[safe]\n\tdirectory = *\n"),
+    // A login forgets the PATH that has `sudo`.
+    ("profile", "PATH=/run/prism/bin:${PATH#/run/prism/bin:}\n"),
     (
         "nsswitch.conf",
         "passwd: files\ngroup: files\nhosts: files dns\n",

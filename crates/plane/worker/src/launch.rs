@@ -311,8 +311,11 @@ pub(crate) fn exec_env(
     let mut usual = merged(base, image_env);
     // Another user's are looked up inside.
     usual.retain(|(name, _)| !(has_user && matches!(name.as_str(), "HOME" | "USER")));
-    if let Some((_, path)) = usual.iter_mut().find(|(name, _)| name == "PATH") {
+    let mut all = merged(merged(usual, spec_env), own);
+    if let Some((_, path)) = all.iter_mut().find(|(name, _)| name == "PATH")
+        && !path.split(':').any(|dir| dir == prism_runtime::TOOLS)
+    {
         *path = format!("{}:{path}", prism_runtime::TOOLS);
     }
-    Ok(merged(merged(usual, spec_env), own))
+    Ok(all)
 }

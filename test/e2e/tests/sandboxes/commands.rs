@@ -132,3 +132,26 @@ fn a_working_directory_may_begin_at_the_home() {
         r#"same "$(sb exec -w '~' box -- pwd) $(sb exec -w src box -- pwd)" '/root /work/src'"#,
     );
 }
+
+#[test]
+fn a_user_works_in_what_was_copied_in_before_and_has_sudo_with_any_path() {
+    with_box(
+        r#"
+inside 'touch f; chown nobody f' || exit 0
+mkdir project; touch project/a; sb cp project box:
+sb exec -u user -w fresh/er box -- sh -ec 'test -O .; echo more >> /work/project/a; touch /work/project/b'
+same "$(sb exec -u user -e PATH=/usr/bin:/bin box -- sudo id -u)" 0
+same "$(inside 'su - root -c "sudo id -u"')" 0
+"#,
+    );
+}
+
+#[test]
+fn shared_memory_is_empty_at_each_start() {
+    with_box(
+        r#"
+inside 'mkdir /dev/shm/many; touch /dev/shm/one /dev/shm/many/two kept'
+sb stop box; sb start box; same "$(inside 'ls -A /dev/shm/; ls')" kept
+"#,
+    );
+}

@@ -102,3 +102,25 @@ fn folders_on_the_way_belong_to_the_owner_of_theirs() {
 same "$(inside 'find home -printf "%U\\n" | sort -u | wc -l')" 1"#,
     );
 }
+
+#[test]
+fn each_version_of_a_file_is_the_one_that_runs_however_quickly_they_come() {
+    with_box(
+        r#"
+for n in 1 2 3 4 5 6; do
+    echo "print($n)" > edited.py; sb cp edited.py box:
+    same "$(inside '[ ! -e built ] || [ edited.py -nt built ]; python3 -c "import edited"; touch built')" $n
+done
+"#,
+    );
+}
+
+#[test]
+fn a_link_that_is_named_as_the_target_is_written_through() {
+    with_box(
+        r#"
+echo old > real; ln -s real link; inside 'echo new > made'
+sb cp box:made link; test -L link; same "$(cat real)" new
+"#,
+    );
+}

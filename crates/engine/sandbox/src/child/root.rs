@@ -306,10 +306,16 @@ const SHARED_MEMORY: &str = "run/shm";
 /// Shared memory of a task whose files are on a disk; elsewhere it is in memory as they are. Sandboxes have it among their files: file
 /// systems are what many idle ones cost.
 fn shared_memory(place: &Place<'_>, launch: &Launch) -> Step<()> {
+    let at = Path::new(MERGED).join(SHARED_MEMORY);
+    if launch.program.is_none() && real_directory(SHARED_MEMORY).is_ok() {
+        // It is empty at each start, as after a boot.
+        for entry in fs::read_dir(&at).into_iter().flatten().flatten() {
+            let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
+        }
+    }
     if launch.program.is_none() || matches!(launch.scratch, Scratch::Memory { .. }) {
         return Ok(());
     }
-    let at = Path::new(MERGED).join(SHARED_MEMORY);
     match fs::create_dir(&at) {
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
             return Err(format!("make /{SHARED_MEMORY}: {e}"));

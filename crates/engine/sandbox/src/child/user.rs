@@ -1,8 +1,10 @@
 //! Commands of another user than the sandbox's root, and the `sudo` that leads back.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, IsTerminal, Read};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown};
+use std::os::unix::fs::{
+    DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown, lchown,
+};
 use std::path::Path;
 
 use prism_runtime::{Program, TOOLS};
@@ -74,7 +76,7 @@ pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
     if (uid, gid) == (0, 0) {
         return Ok((None, program));
     }
-    user.make_room(home);
+    user.make_room(home, &program.cwd);
     Ok((Some(user), program))
 }
 
@@ -99,7 +101,7 @@ fn number(text: &str, what: &str) -> Step<u32> {
 
 impl User {
     /// A home, and a working directory to write in unless somebody has set its owner or mode. The command says what it then lacks.
-    fn make_room(&self, home: &str) {
+    fn make_room(&self, home: &str, cwd: &str) {
         if home.starts_with("/home/") && fs::create_dir(home).is_ok() {
             let _ = fs::set_permissions(home, Permissions::from_mode(0o755));
             let _ = chown(home, Some(self.uid), Some(self.gid));
@@ -107,7 +109,31 @@ impl User {
         if fs::metadata(DEFAULT_DIRECTORY).is_ok_and(|m| m.uid() == 0 && m.mode() & 0o7777 == 0o755)
         {
             let _ = fs::set_permissions(DEFAULT_DIRECTORY, Permissions::from_mode(0o777));
-            let _ = chown(DEFAULT_DIRECTORY, Some(self.uid), Some(self.gid));
+            self.take_over(Path::new(DEFAULT_DIRECTORY));
+        }
+        let cwd = Path::new(DEFAULT_DIRECTORY).join(cwd);
+        let missing: Vec<&Path> = cwd.ancestors().take_while(|dir| !dir.exists()).collect();
+        for dir in missing.iter().rev() {
+            if DirBuilder::new().mode(0o755).create(dir).is_ok() {
+                let _ = lchown(dir, Some(self.uid), Some(self.gid));
+            }
+        }
+    }
+
+    /// What was copied into a folder before any user came is root's for want of another.
+    fn take_over(&self, top: &Path) {
+        let mut folders = vec![top.to_owned()];
+        while let Some(folder) = folders.pop() {
+            let _ = lchown(&folder, Some(self.uid), Some(self.gid));
+            for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+                match entry.metadata() {
+                    Ok(meta) if meta.uid() == 0 && meta.is_dir() => folders.push(entry.path()),
+                    Ok(meta) if meta.uid() == 0 => {
+                        let _ = lchown(entry.path(), Some(self.uid), Some(self.gid));
+                    }
+                    _ => {}
+                }
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause};
 
 use super::output::Stream;
-use super::run::Run;
+use super::run::{Kind, Run};
 use super::shared_limits::SharedLimits;
 use crate::cgroup::{self, Outcome};
 
@@ -41,6 +41,9 @@ pub fn name_them(
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let others = match few {
+            true if matches!(run.kind, Kind::Exec(_)) => {
+                "; all programs of the sandbox share that limit (--memory)"
+            }
             true => {
                 "; perhaps there was too little on the machine, or for all of this account or container"
             }

@@ -6,6 +6,7 @@ mod pack;
 mod patterns;
 mod place;
 mod steady;
+mod times;
 mod unpack;
 
 use std::io;

@@ -101,11 +101,7 @@ impl Place {
     }
 
     /// Sets its time, on a file system that lets it.
-    pub(super) fn date(&self, seconds: u64) {
-        let time = Timespec {
-            tv_sec: i64::try_from(seconds).unwrap_or(0),
-            tv_nsec: 0,
-        };
+    pub(super) fn date(&self, time: Timespec) {
         let times = Timestamps {
             last_access: time,
             last_modification: time,

@@ -8,10 +8,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags};
+use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags, Timespec};
 use tar::{Archive, Entry, EntryType};
 
 use super::place::{Place, descend};
+use super::times;
 use super::{Copied, FAILED, LEFT_OUT, SEVERAL, TORN, about};
 
 /// Where an archive goes.
@@ -98,7 +99,7 @@ struct Unpacker {
     /// The file before, with its path and size: the sender may still take it back.
     last: Option<(Place, PathBuf, u64)>,
     /// New ones, which get their modes and times when they are full.
-    folders: Vec<(PathBuf, u32, u64)>,
+    folders: Vec<(PathBuf, u32, Timespec)>,
     copied: Copied,
 }
 
@@ -197,13 +198,17 @@ impl Unpacker {
     }
 
     fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
-        let (mode, time) = (entry.header().mode()?, entry.header().mtime()?);
+        let (mode, mut time) = (
+            entry.header().mode()?,
+            times::whole(entry.header().mtime()?),
+        );
         let mut place = self.place(path)?;
         let before = place.stat();
         let kind = before.map(|stat| FileType::from_raw_mode(stat.st_mode));
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         match entry.header().entry_type() {
             EntryType::Directory if kind == Some(FileType::Directory) => return Ok(()),
+            EntryType::Directory if kind.is_some() => return Err(taken("a file or link")),
             EntryType::Directory => {
                 at::mkdirat(
                     &place.dir,
@@ -213,10 +218,7 @@ impl Unpacker {
                 self.folders.push((path.to_owned(), mode & 0o1777, time));
             }
             _ if !matches!(kind, None | Some(FileType::RegularFile | FileType::Symlink)) => {
-                return Err(io::Error::new(
-                    io::ErrorKind::AlreadyExists,
-                    "a folder, device or pipe has that name",
-                ));
+                return Err(taken("a folder, device or pipe"));
             }
             EntryType::Symlink => place.make(|dir, name| at::symlinkat(&link, dir, name))?,
             EntryType::Link => {
@@ -236,12 +238,15 @@ impl Unpacker {
                     .checked_sub(entry.size());
                 self.target.room =
                     room.ok_or_else(|| io::Error::other("the sandbox's disk has no room for it"))?;
-                let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
+                let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
                 let mut file = File::from(
                     place
                         .make(|dir, name| at::openat(dir, name, flags, Mode::RUSR | Mode::WUSR))?,
                 );
                 fill(entry, &mut file)?;
+                if let Some(old) = &before {
+                    time = times::replacing(&place, old, &mut file, time);
+                }
                 let _not_on_every_file_system =
                     file.set_permissions(Permissions::from_mode(mode & 0o777));
             }
@@ -264,6 +269,10 @@ impl Unpacker {
         }
         Ok(())
     }
+}
+
+fn taken(by: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::AlreadyExists, format!("{by} has that name"))
 }
 
 /// Long runs of zeroes become holes.

@@ -195,7 +195,8 @@ async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<Copied, Failure
 async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
     let (to, pieces) = mpsc::channel(AHEAD);
     let target = Target {
-        path,
+        // A link that the command line names is written through.
+        path: path.canonicalize().unwrap_or(path),
         room: u64::MAX,
         inherits_owner: false,
     };

@@ -1,0 +1,66 @@
+//! The time of a file that replaces another. Archives have whole seconds, and build tools must still see that it has changed.
+
+use std::fs::File;
+use std::io::{Read, Seek};
+
+use rustix::fs::{self as at, Mode, OFlags, Stat, Timespec};
+use rustix::time::{ClockId, clock_gettime};
+
+use super::place::Place;
+
+/// Larger files are no sources.
+const SOURCE_MAX: u64 = 1 << 20;
+/// So many seconds a file may be ahead by earlier changes that came quickly.
+const AHEAD_MAX: i64 = 60;
+
+/// The beginning of a second.
+pub(super) fn whole(seconds: u64) -> Timespec {
+    Timespec {
+        tv_sec: i64::try_from(seconds).unwrap_or(0),
+        tv_nsec: 0,
+    }
+}
+
+/// The time for `new`, which was changed within the second `changed`, and replaces `old` at a place.
+pub(super) fn replacing(place: &Place, old: &Stat, new: &mut File, changed: Timespec) -> Timespec {
+    let before = Timespec {
+        tv_sec: old.st_mtime,
+        tv_nsec: old.st_mtime_nsec.try_into().unwrap_or(0),
+    };
+    let is_close = (0..=AHEAD_MAX).contains(&before.tv_sec.saturating_sub(changed.tv_sec));
+    match is_close.then(|| is_same(place, new)).flatten() {
+        Some(true) if before.tv_sec == changed.tv_sec => before,
+        // Python goes by the size and the whole second.
+        Some(false) => Timespec {
+            tv_sec: before.tv_sec.saturating_add(1),
+            tv_nsec: 0,
+        },
+        // After whatever was built within that second.
+        _ => {
+            let end = Timespec {
+                tv_nsec: 999_999_999,
+                ..changed
+            };
+            clock_gettime(ClockId::Realtime).clamp(changed, end)
+        }
+    }
+}
+
+/// Whether both have the same content, if they are small and of one size.
+fn is_same(place: &Place, new: &mut File) -> Option<bool> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let old = File::from(at::openat(&place.dir, &place.name, flags, Mode::empty()).ok()?);
+    let size = new.metadata().ok()?.len();
+    if size > SOURCE_MAX || size != old.metadata().ok()?.len() {
+        return None;
+    }
+    new.rewind().ok()?;
+    let content = |file: &File| {
+        let mut all = Vec::new();
+        file.take(SOURCE_MAX)
+            .read_to_end(&mut all)
+            .ok()
+            .and(Some(all))
+    };
+    Some(content(&old)? == content(new)?)
+}

@@ -113,7 +113,8 @@ spec:
             - |
               name=$(echo "$NODE" | tr . -)
               [ ${#name} -le 63 ] || name=$(echo "$name" | cut -c 1-54)-$(echo "$NODE" | sha256sum | cut -c 1-8)
-              exec sh /usr/share/prism/container-entrypoint --name="$name"
+              exec sh /usr/share/prism/container-entrypoint --name="$name" "$@"
+            - sh
           env:
             - {name: PRISM_ROLE, value: worker}
             - {name: PRISM_JOIN, value: 'server-0.server.prism.svc:4200'}

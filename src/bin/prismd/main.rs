@@ -13,6 +13,7 @@ mod end;
 mod etcd;
 mod issuer;
 mod journal;
+mod moved;
 mod notify;
 mod output;
 mod places;
@@ -251,8 +252,17 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
             });
         }
     };
+    let chosen = node.chosen;
     let failed = tokio::select! {
         outcome = node.failed() => Some(outcome),
+        why = moved::watch(chosen) => {
+            node.stop().await;
+            return Err(Failed {
+                code: Fault::Unreachable.as_code(),
+                message: format!("{why}; it ends to be started again, and what runs goes on"),
+                next: None,
+            });
+        }
         () = end.asked() => None,
     };
     if let Some(before) = before

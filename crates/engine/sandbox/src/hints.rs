@@ -185,10 +185,11 @@ pub fn in_container() -> bool {
         || is_overlay(Path::new("/")) && !Path::new("/run/systemd/system").exists()
 }
 
-/// Whether what is at a path is lost when this container is replaced: on its own file system, or on a volume without a name.
+/// Whether what is at a path is lost when this container is replaced: on its own file system, in memory, or on a volume without a name.
 pub fn goes_with_container(path: &Path) -> bool {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    in_container() && (is_overlay(path) || is_on_nameless_volume(&mounts, path))
+    let is_in_memory = rustix::fs::statfs(path).is_ok_and(|fs| fs.f_type == libc::TMPFS_MAGIC);
+    in_container() && (is_overlay(path) || is_in_memory || is_on_nameless_volume(&mounts, path))
 }
 
 fn is_on_nameless_volume(mounts: &str, path: &Path) -> bool {
@@ -197,10 +198,14 @@ fn is_on_nameless_volume(mounts: &str, path: &Path) -> bool {
         let (source, at) = fields.next().zip(fields.next())?;
         path.starts_with(at).then_some((at.len(), source))
     });
-    let name = above
-        .max_by_key(|(length, _)| *length)
-        .and_then(|(_, source)| source.strip_suffix("/_data")?.rsplit('/').next());
-    name.is_some_and(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
+    let Some((_, source)) = above.max_by_key(|(length, _)| *length) else {
+        return false;
+    };
+    let name = source
+        .strip_suffix("/_data")
+        .and_then(|dir| dir.rsplit('/').next());
+    source.contains("/kubernetes.io~empty-dir/")
+        || name.is_some_and(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
 /// Whether a path is on the kind of file system that containers have as their own.

@@ -115,6 +115,9 @@ pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
 async fn deny(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let body: CaDeny = ask.json()?;
     let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
+    if let Whom::Node(id) = whom {
+        crate::peers::can_do_without(app, id).await?;
+    }
     let why = body.why;
     let command = Command::Deny { whom, why };
     app.propose(&ask, command).await?;

@@ -193,6 +193,10 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             format!("no node that is connected has {of}; it may have been removed to make room")
         }
     });
+    let nodes = match ran {
+        Some(_) => nodes,
+        None => with_output_first(app, nodes, task, stream_of(ask)).await,
+    };
     for id in nodes {
         let Some(node) = app.control.node(id) else {
             continue;
@@ -218,6 +222,26 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         }
     }
     Err(missing)
+}
+
+/// Where an earlier attempt ran is not kept, and a node that never had it answers as for one that printed nothing.
+async fn with_output_first(
+    app: &App,
+    mut nodes: Vec<NodeId>,
+    task: TaskRef,
+    stream: Stream,
+) -> Vec<NodeId> {
+    for at in 0..nodes.len() {
+        let Some(node) = app.control.node(nodes[at]) else {
+            continue;
+        };
+        let first = node.output(LogOf::Task(task), stream, 0, 1, None).await;
+        if first.is_ok_and(|chunk| !chunk.data.is_empty()) {
+            nodes.swap(0, at);
+            break;
+        }
+    }
+    nodes
 }
 
 /// The node that an attempt is or was on, as long as it is the task's last one.

@@ -125,6 +125,30 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     Ok(answer::nothing())
 }
 
+/// Refuses to keep out a server without whose vote, which goes on counting, nobody would lead.
+pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> Answered<()> {
+    let asked = Instant::now();
+    loop {
+        let (within, peers) = (asked.elapsed(), all(app).await);
+        let voters: Vec<&PeerView> = peers.iter().filter(|p| p.voter).collect();
+        let stay = voters.iter().filter(|p| p.id != Some(id));
+        let there = stay
+            .clone()
+            .filter(|p| p.heard_ms.is_some_and(|heard| heard < ms(within)));
+        let (there, all) = (there.count(), voters.len());
+        if stay.count() == all || there > all / 2 {
+            return Ok(());
+        }
+        if within >= THERE {
+            let why = format!(
+                "without this server only {there} of {all} would be there, which is no majority; start the others first, or take it out first (prismctl peer rm) and then deny {id}"
+            );
+            return Err(Refusal::new(Reason::WrongState, why));
+        }
+        tokio::time::sleep(LOOK * 5).await;
+    }
+}
+
 /// Waits until nobody needs the server's vote: whoever is answered may switch it off.
 async fn until_out(app: &App, number: u64) -> Answered<()> {
     let is_in = || {

@@ -15,11 +15,12 @@ fn route(to: SocketAddr) -> Option<IpAddr> {
     (!ip.is_unspecified()).then_some(ip)
 }
 
-/// Where this server is, and why that was chosen.
+/// Where this server is, and why that was chosen. `before` is what was chosen at its last start.
 pub(crate) fn choose(
     told: Option<&str>,
     listens: SocketAddr,
     peers: &[SocketAddr],
+    before: Option<IpAddr>,
 ) -> Result<(String, String), String> {
     if let Some(told) = told {
         let address = match told.parse::<IpAddr>() {
@@ -38,35 +39,71 @@ pub(crate) fn choose(
     if !listens.ip().is_unspecified() {
         return Ok((listens.to_string(), "it listens there".to_owned()));
     }
+    if let Some((ip, why)) = of_machine(listens, peers) {
+        return Ok((SocketAddr::new(ip, listens.port()).to_string(), why));
+    }
+    // After a power cut the network may come later than this server, and the others must not be sent to themselves.
+    let (ip, why) = match before.filter(|ip| !ip.is_loopback()) {
+        Some(ip) => (
+            ip,
+            "this machine has no address yet, and had that one before",
+        ),
+        None if listens.is_ipv4() => (
+            Ipv4Addr::LOCALHOST.into(),
+            "this machine has no other address",
+        ),
+        None => (
+            Ipv6Addr::LOCALHOST.into(),
+            "this machine has no other address",
+        ),
+    };
+    Ok((
+        SocketAddr::new(ip, listens.port()).to_string(),
+        why.to_owned(),
+    ))
+}
+
+/// The likeliest of this machine's addresses, and why.
+fn of_machine(listens: SocketAddr, peers: &[SocketAddr]) -> Option<(IpAddr, String)> {
     // Addresses kept for documents (RFC 5737, RFC 3849): the way out of this machine leads there as to everywhere.
     let out = [
         SocketAddr::from(([192, 0, 2, 1], 9)),
         SocketAddr::new(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(), 9),
     ];
     let fits = |to: &&SocketAddr| listens.is_ipv6() || to.is_ipv4();
-    let towards = peers
+    if let Some((ip, to)) = peers
         .iter()
         .filter(fits)
-        .find_map(|to| Some((route(*to)?, *to)));
-    if let Some((ip, to)) = towards {
-        let address = SocketAddr::new(ip, listens.port()).to_string();
-        return Ok((address, format!("from there it reaches {to}")));
+        .find_map(|to| Some((route(*to)?, *to)))
+    {
+        return Some((ip, format!("from there it reaches {to}")));
     }
-    match out.iter().filter(fits).find_map(|to| route(*to)) {
-        Some(ip) => Ok((
-            SocketAddr::new(ip, listens.port()).to_string(),
-            "its way out of this machine begins there".to_owned(),
-        )),
-        None => {
-            let loopback: IpAddr = if listens.is_ipv4() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
-                Ipv6Addr::LOCALHOST.into()
-            };
-            let address = SocketAddr::new(loopback, listens.port()).to_string();
-            Ok((address, "this machine has no other address".to_owned()))
-        }
+    if let Some(ip) = out.iter().filter(fits).find_map(|to| route(*to)) {
+        return Some((ip, "its way out of this machine begins there".to_owned()));
     }
+    // A network without a router.
+    let of_guests = |name: &str| {
+        ["docker", "br-", "virbr", "cni"]
+            .iter()
+            .any(|begin| name.starts_with(begin))
+    };
+    let all = if_addrs::get_if_addrs().ok()?.into_iter();
+    let found = all
+        .filter(|it| !it.is_loopback() && !it.is_link_local() && !of_guests(&it.name))
+        .filter(|it| listens.is_ipv6() || it.ip().is_ipv4())
+        .min_by_key(|it| it.ip().is_ipv6())?;
+    Some((found.ip(), format!("it is that of {}", found.name)))
+}
+
+/// The address that this machine has now, if it no longer has the one that was chosen.
+pub fn moved_from(chosen: SocketAddr) -> Option<IpAddr> {
+    let lost = UdpSocket::bind((chosen.ip(), 0)).err()?;
+    let found =
+        (lost.kind() == std::io::ErrorKind::AddrNotAvailable).then(|| of_machine(chosen, &[]));
+    found
+        .flatten()
+        .map(|(ip, _)| ip)
+        .filter(|ip| *ip != chosen.ip())
 }
 
 #[cfg(test)]
@@ -78,7 +115,7 @@ mod tests {
     }
 
     fn chosen(told: Option<&str>, listens: &str, peers: &[SocketAddr]) -> String {
-        choose(told, at(listens), peers).unwrap().0
+        choose(told, at(listens), peers, None).unwrap().0
     }
 
     #[test]
@@ -100,9 +137,9 @@ mod tests {
         assert_eq!(chosen(None, "0.0.0.0:4200", &peers), "127.0.0.1:4200");
         assert_eq!(chosen(None, "[::]:4200", &peers), "127.0.0.1:4200");
         for every in ["0.0.0.0", "::", "0.0.0.0:4200", "[::]:4200"] {
-            assert!(choose(Some(every), at("0.0.0.0:4200"), &[]).is_err());
+            assert!(choose(Some(every), at("0.0.0.0:4200"), &[], None).is_err());
         }
-        let (address, why) = choose(None, at("0.0.0.0:4200"), &[]).unwrap();
+        let (address, why) = choose(None, at("0.0.0.0:4200"), &[], None).unwrap();
         assert!(
             !address.starts_with("0.0.0.0") && address.ends_with(":4200"),
             "{address} {why}"

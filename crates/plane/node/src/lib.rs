@@ -39,6 +39,7 @@ mod worker_dialer;
 mod worker_node;
 mod worker_status;
 
+pub use advertise::moved_from;
 pub use api::TlsFiles;
 pub use cohort::ExpectConfig;
 pub use config::NodeConfig;

@@ -54,7 +54,7 @@ pub(crate) struct Opening {
     /// Where it listens.
     listens: Option<SocketAddr>,
     /// For the next start, once this one has the directory.
-    remembered: Remembered,
+    pub(crate) remembered: Remembered,
     /// What signs for members, if that is not the cluster's own authority.
     pub(crate) vault: Option<Arc<Vault>>,
 }
@@ -208,19 +208,23 @@ impl Opening {
         for server in &self.peers {
             found.extend(resolve(server).await.unwrap_or_default());
         }
-        let (address, why) = advertise::choose(advertise.as_deref(), listens, &found)
+        let before = Remembered::load(&config.data_dir).chosen.map(|at| at.ip());
+        let (address, why) = advertise::choose(advertise.as_deref(), listens, &found, before)
             .map_err(NodeError::Advertise)?;
         tracing::info!(%address, %why, "where members reach this server");
         strict::check(config, self.me.as_ref(), Some(&address)).await?;
         if let Some(joining) = config.join.as_ref().filter(|_| self.me.is_none()) {
             self.come(config, joining, &listener, &address).await?;
         }
+        let is_chosen = advertise.is_none() && listens.ip().is_unspecified();
+        let chosen = address.parse().ok().filter(|_| is_chosen);
         self.advertised = Some(address);
         self.listener = Some(listener);
         self.listens = Some(listens);
         self.remembered = Remembered {
             serf: Some(listens),
             advertise,
+            chosen,
             servers: Vec::new(),
         };
         Ok(())

@@ -72,6 +72,8 @@ pub struct Node {
 
     /// Where members come to, if they may.
     pub serf: Option<String>,
+    /// The same, if it was picked among the machine's addresses.
+    pub chosen: Option<SocketAddr>,
     /// What those who use it from here need.
     pub credentials: watch::Receiver<Credentials>,
     /// Its name.
@@ -189,6 +191,7 @@ async fn start_on(
     Ok(Node {
         api,
         tls: config.api_tls,
+        chosen: opening.remembered.chosen.filter(|_| serf.is_some()),
         serf,
         credentials,
         name: identity.name,

@@ -16,6 +16,8 @@ pub(crate) struct Remembered {
     pub(crate) serf: Option<SocketAddr>,
     /// What it was told to advertise.
     pub(crate) advertise: Option<String>,
+    /// What it chose to advertise, being told nothing.
+    pub(crate) chosen: Option<SocketAddr>,
     /// The servers that a worker knows of.
     pub(crate) servers: Vec<String>,
 }

@@ -153,7 +153,7 @@ impl Dial for Way {
             if dialled.is_err() && moved.is_some() {
                 dialled = listener.dial_raft(&address).await;
             }
-            let stream = dialled.map_err(io::Error::other)?.stream;
+            let stream = listener.judged(dialled.map_err(io::Error::other)?);
             Ok(Box::new(stream) as Box<dyn Pipe>)
         })
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use prism_link::{NodeFacts, Readings};
 use prism_runtime::{Capability, GROUPS, ON_DISK};
 use prism_types::{Bytes, MilliCpu, Resources};
+use rustix::io::Errno;
 
 use crate::PlainInstead;
 
@@ -219,6 +220,9 @@ fn load() -> Option<[f64; 3]> {
     Some([n.next()?.ok()?, n.next()?.ok()?, n.next()?.ok()?])
 }
 
+/// An empty file in the data directory, by which the meter sees whether the disk takes writes.
+pub(crate) const WRITABLE: &str = "writable";
+
 /// So much free disk is enough, however little of the whole it is.
 const ROOMY: u64 = 10 << 30;
 
@@ -230,6 +234,7 @@ pub struct Meter {
     readings: Readings,
     pressure_memory: f64,
     pressure_disk: f64,
+    is_read_only: bool,
 }
 
 impl Meter {
@@ -241,6 +246,7 @@ impl Meter {
             readings: Readings::default(),
             pressure_memory,
             pressure_disk,
+            is_read_only: false,
         }
     }
 
@@ -266,11 +272,28 @@ impl Meter {
             memory_total: memory.map(|m| m.1),
             disk_used: disk.map(|d| d.0),
             disk_total: disk.map(|d| d.1),
-            pressure: above(memory, self.pressure_memory)
+            pressure: self.takes_no_writes()
+                || above(memory, self.pressure_memory)
                 || above(disk.filter(|d| d.1 - d.0 < ROOMY), self.pressure_disk),
             ..Readings::default()
         };
         self.readings
+    }
+
+    /// A file system that has met an error may refuse writes and still call itself writable. Opening a file for them shows it, and writes
+    /// nothing.
+    fn takes_no_writes(&mut self) -> bool {
+        let tried = fs::File::options()
+            .append(true)
+            .open(self.data_dir.join(WRITABLE));
+        let is_of_disk =
+            |e: &std::io::Error| matches!(Errno::from_io_error(e), Some(Errno::ROFS | Errno::IO));
+        let refused = tried.err().filter(is_of_disk);
+        if let Some(error) = refused.as_ref().filter(|_| !self.is_read_only) {
+            tracing::error!(%error, data = %self.data_dir.display(), "the disk takes no writes; this node takes no work until it does");
+        }
+        self.is_read_only = refused.is_some();
+        self.is_read_only
     }
 
     /// The readings taken last.

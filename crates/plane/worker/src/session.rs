@@ -175,6 +175,8 @@ impl Worker {
         })?;
         let spares = config.data_dir.join("spares");
         let spares = Spares::open(spares.clone()).map_err(|e| directory(&spares, e))?;
+        let _then_only_fullness_is_seen =
+            std::fs::File::create(config.data_dir.join(facts::WRITABLE));
         let meter = Meter::new(
             &config.data_dir,
             config.pressure_memory,

@@ -94,7 +94,8 @@ fn own_part(dir: PathBuf) -> PathBuf {
 
 /// Where packages put the settings of the machine's own server.
 pub const SETTINGS: &str = "/etc/prism/prism.toml";
-const OF_MACHINE: &str = "/var/lib/prism";
+/// Where its data is, and the volume of the image.
+pub const OF_MACHINE: &str = "/var/lib/prism";
 /// What every container may write in.
 const SHARED_MEMORY: &str = "/dev/shm";
 

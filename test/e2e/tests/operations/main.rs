@@ -41,14 +41,14 @@ fn as_root(lines: &str) {
     }
 }
 
-/// For lines that make networks.
+/// For lines that make networks, or mounts that nobody else is to see.
 fn in_own_network(lines: &str) {
     if rustix::process::geteuid().is_root() {
         let place = Place::new();
         let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
         let file = place.write("lines.sh", all);
         place.bash(&format!(
-            "export -f $(compgen -A function); unshare -n bash -eu {file}"
+            "export -f $(compgen -A function); unshare -n -m bash -eu {file}"
         ));
     }
 }

@@ -66,3 +66,14 @@ ends 1 cp /dev/zero "/proc/${pid[s1]}/root$PWD/s1/data/core"; soon fails 'free s
 echo 'a long passphrase of many words' > phrase; on s1 backup --passphrase-file phrase kept; test -s kept; crash s1"#,
     );
 }
+
+#[test]
+fn a_worker_whose_disk_takes_no_writes_gets_no_work() {
+    crate::in_own_network(
+        r#"first; on s1 node cordon s1;
+worker s1 w1
+mount --bind -o ro w1/data/worker/writable w1/data/worker/writable; soon grep 'takes no writes' w1.log
+submit s1 --name held -- true; soon says pressure on s1 explain held
+umount w1/data/worker/writable; on s1 job wait held"#,
+    );
+}

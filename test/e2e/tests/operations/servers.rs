@@ -156,3 +156,25 @@ soon grep 'restored from an older backup' s1.log; ends 1 wait "${pid[s1]}"
 serve s1; works s1"#,
     );
 }
+
+#[test]
+fn a_denied_server_is_sent_nothing_more_and_none_is_denied_that_is_needed() {
+    run(
+        r#"first; servers s1 s2; soon says '^s2 .*voter' on s1 peer ls
+fails 'no majority' on s1 ca deny s2
+servers s1 s3; soon says '^s3 .*voter' on s1 peer ls; soon says '^s1 .*leader' on s1 peer ls
+on s1 ca deny s2; soon grep 'a connection is closed' s1.log
+submit s1 --wait -e WORD=written-later -- true
+soon grep -r written-later s3/data/store; ends 1 grep -r written-later s2/data/store; crash s2"#,
+    );
+}
+
+#[test]
+fn a_server_finds_its_address_without_a_router_keeps_it_without_a_network_and_sees_it_change() {
+    crate::in_own_network(
+        r#"ip link add name a0 type veth peer name b0; ip link set a0 up; ip link set b0 up; ip addr add 10.9.0.1/24 dev a0
+serve s1 --bootstrap --name=s1 --serf=0.0.0.0:4200; same "$(door s1)" 10.9.0.1:4200
+halt s1; ip addr del 10.9.0.1/24 dev a0; serve s1; same "$(door s1)" 10.9.0.1:4200
+ip addr add 10.9.0.2/24 dev a0; soon grep 'has the address 10.9.0.2 now' s1.log"#,
+    );
+}

@@ -133,3 +133,11 @@ fn output_on_a_worker_that_is_away_is_said_to_be_there() {
 PRISM_TIMEOUT= fails 'w1, which is not connected' env XDG_CONFIG_HOME=$PWD/s1 timeout 60 prismctl job logs said --task 0"#,
     );
 }
+
+#[test]
+fn output_of_an_earlier_attempt_is_found_on_the_node_that_had_it() {
+    run(r#"first; worker s1 w1; on s1 node cordon s1
+submit s1 --name moves -- 'echo try $PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ] || sleep 600'
+soon says 'try 1' on s1 job logs moves --task 0; on s1 node uncordon s1; on s1 node drain w1 --deadline 0; on s1 job wait moves
+says 'try 1' on s1 job logs moves --task 0 --attempt 1"#);
+}

@@ -19,8 +19,9 @@ use crate::wire::{Answer, Question, Reply, Request};
 /// Daemons that may be connected; one is usual.
 const MAX_PEERS: usize = 16;
 
-/// The most that a task has to save when its node ends: less than whoever asked for the end waits.
-const GRACE_AT_END: Millis = Millis(25_000);
+/// The most that a task has to save when its node ends: less than `docker stop` waits, and than the node's lease lasts, after which it would
+/// run elsewhere too.
+const GRACE_AT_END: Millis = Millis(8_000);
 
 impl Supervisor {
     /// Lets daemons in.
@@ -158,13 +159,13 @@ impl Supervisor {
 
     pub(super) fn shut_down(&mut self) {
         self.stopping = true;
-        let mut ids: Vec<RunId> = self.queue.iter().map(|l| l.id.clone()).collect();
-        let mut saving = Vec::new();
+        let ids: Vec<RunId> = self.queue.iter().map(|l| l.id.clone()).collect();
+        let (mut saving, mut asked) = (Vec::new(), Vec::new());
         for run in self.runs.iter().flatten() {
             match run.kind {
                 Kind::Sandbox => saving.push((run.id.clone(), prism_types::GRACE)),
-                // It has had its time.
-                Kind::Task | Kind::Plain if run.ending.is_some() => ids.push(run.id.clone()),
+                // A second SIGTERM could break off what it is saving.
+                Kind::Task | Kind::Plain if run.ending.is_some() => asked.push(run.id.clone()),
                 Kind::Task | Kind::Plain => {
                     saving.push((run.id.clone(), run.grace.min(GRACE_AT_END)))
                 }
@@ -172,6 +173,13 @@ impl Supervisor {
             }
         }
         self.stop(&ids, Millis(0));
+        for id in asked {
+            self.alarm(
+                id,
+                std::time::Duration::from_millis(GRACE_AT_END.0),
+                super::state::Alarm::Kill,
+            );
+        }
         for (id, grace) in saving {
             self.stop(&[id], grace);
         }

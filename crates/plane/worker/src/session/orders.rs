@@ -60,6 +60,9 @@ impl Worker {
                     for id in &kept {
                         self.unclaimed.remove(id);
                     }
+                    for sandbox in &self.unclaimed {
+                        tracing::warn!(%sandbox, "the cluster does not know this sandbox any more; its files are removed");
+                    }
                     removed.extend(std::mem::take(&mut self.unclaimed));
                 }
             }

@@ -336,17 +336,13 @@ fn saved(submission: &Submission, home: &Home) -> String {
         false => "",
     };
     let place = match prism_sandbox::goes_with_container(&home.dir) {
-        true => {
-            " for as long as this container is kept (docker run -v NAME:DIR keeps DIR for the next)"
-                .replace(
-                    "DIR",
-                    &crate::dirs::state()
-                        .unwrap_or_default()
-                        .display()
-                        .to_string(),
-                )
+        true if home.dir.starts_with(crate::dirs::OF_MACHINE) => {
+            " in this container (docker run -v NAME:/var/lib/prism keeps it for the next)"
         }
-        false => String::new(),
+        true => {
+            " in this container (to keep it for the next, set XDG_STATE_HOME to a volume that this account may write)"
+        }
+        false => "",
     };
     format!(
         "interrupted; the run is saved{place}. Go on with{input}:\n  {}",

@@ -25,7 +25,7 @@ const CHUNK: usize = 32 << 10;
 /// Longest time that a node holds an empty answer back.
 const WAIT: Duration = Duration::from_secs(20);
 /// Most arguments.
-const ARGS_MAX: usize = 1024;
+const ARGS_MAX: usize = 65_536;
 
 fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
     let field = |name: &str, why: String| Refusal::invalid(why).detail("field", name.to_owned());

@@ -188,7 +188,7 @@ fn ready(holders: &Holders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> An
     Err(Refusal::new(
         Reason::WrongState,
         format!(
-            "{what}: {}; nothing was changed: try again when all servers are there, or take one out that is gone with prismctl peer rm",
+            "{what}: {}; nothing was changed: try again when all servers are there and their port is open for UDP, or take one out that is gone with prismctl peer rm",
             bad.join(", ")
         ),
     ))

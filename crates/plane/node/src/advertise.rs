@@ -39,7 +39,7 @@ pub(crate) fn choose(
     if !listens.ip().is_unspecified() {
         return Ok((listens.to_string(), "it listens there".to_owned()));
     }
-    if let Some((ip, why)) = of_machine(listens, peers) {
+    if let Some((ip, why)) = of_machine(listens, peers, before) {
         return Ok((SocketAddr::new(ip, listens.port()).to_string(), why));
     }
     // After a power cut the network may come later than this server, and the others must not be sent to themselves.
@@ -64,7 +64,11 @@ pub(crate) fn choose(
 }
 
 /// The likeliest of this machine's addresses, and why.
-fn of_machine(listens: SocketAddr, peers: &[SocketAddr]) -> Option<(IpAddr, String)> {
+fn of_machine(
+    listens: SocketAddr,
+    peers: &[SocketAddr],
+    before: Option<IpAddr>,
+) -> Option<(IpAddr, String)> {
     // Addresses kept for documents (RFC 5737, RFC 3849): the way out of this machine leads there as to everywhere.
     let out = [
         SocketAddr::from(([192, 0, 2, 1], 9)),
@@ -77,6 +81,18 @@ fn of_machine(listens: SocketAddr, peers: &[SocketAddr]) -> Option<(IpAddr, Stri
         .find_map(|to| Some((route(*to)?, *to)))
     {
         return Some((ip, format!("from there it reaches {to}")));
+    }
+    // A network that was added since, such as a VPN, may have the way out by now.
+    let still_has = |ip: &IpAddr| {
+        !ip.is_loopback()
+            && (listens.is_ipv6() || ip.is_ipv4())
+            && UdpSocket::bind((*ip, 0)).is_ok()
+    };
+    if let Some(ip) = before.filter(still_has) {
+        return Some((
+            ip,
+            "as at its last start; --advertise names another".to_owned(),
+        ));
     }
     if let Some(ip) = out.iter().filter(fits).find_map(|to| route(*to)) {
         return Some((ip, "its way out of this machine begins there".to_owned()));
@@ -98,8 +114,8 @@ fn of_machine(listens: SocketAddr, peers: &[SocketAddr]) -> Option<(IpAddr, Stri
 /// The address that this machine has now, if it no longer has the one that was chosen.
 pub fn moved_from(chosen: SocketAddr) -> Option<IpAddr> {
     let lost = UdpSocket::bind((chosen.ip(), 0)).err()?;
-    let found =
-        (lost.kind() == std::io::ErrorKind::AddrNotAvailable).then(|| of_machine(chosen, &[]));
+    let found = (lost.kind() == std::io::ErrorKind::AddrNotAvailable)
+        .then(|| of_machine(chosen, &[], None));
     found
         .flatten()
         .map(|(ip, _)| ip)

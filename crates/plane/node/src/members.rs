@@ -225,7 +225,7 @@ impl Opening {
             serf: Some(listens),
             advertise,
             chosen,
-            servers: Vec::new(),
+            ..Remembered::default()
         };
         Ok(())
     }

@@ -74,14 +74,18 @@ async fn ask(
 impl Dialer {
     pub(crate) fn new(
         data: PathBuf,
-        joining: JoinConfig,
+        mut joining: JoinConfig,
         own: Identity,
         me: Membership,
     ) -> Result<Self, NodeError> {
+        let before = Remembered::load(&data);
+        if joining.servers.is_empty() {
+            joining.servers = before.told;
+        }
         Ok(Self {
             joining,
             own,
-            known: std::sync::Mutex::new(Remembered::load(&data).servers),
+            known: std::sync::Mutex::new(before.servers),
             trust: me.trust().map_err(NodeError::Member)?,
             me: Mutex::new(me),
             rejoins: AtomicUsize::new(0),
@@ -169,6 +173,7 @@ impl Dialer {
         take_over(&mut known, said.servers, said.leads == Leads::Me);
         drop(known);
         Remembered {
+            told: self.joining.servers.clone(),
             servers: self.all(),
             ..Remembered::default()
         }

@@ -194,8 +194,8 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
     {
         return bad("id: expected 1 to 26 characters of a-z, 0-9 and -");
     }
-    if request.argv.is_empty() || request.argv.len() > 1024 {
-        return bad("argv: expected 1 to 1024 arguments");
+    if request.argv.is_empty() || request.argv.len() > 65_536 {
+        return bad("argv: expected 1 to 65536 arguments");
     }
     if request.argv.iter().any(|a| a.contains('\0')) || request.argv[0].is_empty() {
         return bad("argv: the program is empty or an argument holds a NUL");

@@ -380,7 +380,7 @@ impl Client {
     ) -> std::result::Result<Response<Incoming>, (ClientError, bool)> {
         match self.attempt(call).await {
             Ok(response) if response.status().is_success() => Ok(response),
-            Ok(response) => Err(self.refusal(response).await),
+            Ok(response) => Err(self.refusal(response, call).await),
             Err(Broken {
                 verdict: Some(verdict),
                 ..
@@ -449,7 +449,7 @@ impl Client {
     }
 
     /// Reads an error body; also whether to try again.
-    async fn refusal(&self, response: Response<Incoming>) -> (ClientError, bool) {
+    async fn refusal(&self, response: Response<Incoming>, call: &Call) -> (ClientError, bool) {
         let status = response.status().as_u16();
         let body = match Limited::new(response.into_body(), 1 << 20).collect().await {
             Ok(body) => body.to_bytes(),
@@ -469,6 +469,12 @@ impl Client {
                     "its address begins with https://".to_owned(),
                 );
                 (ClientError::Tls { address, why }, false)
+            }
+            // A proxy whose server is away. Whether it has passed the request on is not known.
+            Err(_) if matches!(status, 502..=504) => {
+                let why = format!("a proxy answers {status} in the server's place");
+                let again = call.repeatable && self.inner.served.load(Ordering::Relaxed);
+                (self.lost(call.key.clone(), why), again)
             }
             Err(_) => (
                 self.protocol(format!("status {status} without an error body")),

@@ -141,3 +141,18 @@ fn no_new_cluster_is_begun_one_level_from_the_data() {
 fails 'was that meant' prismd --bootstrap --api=127.0.0.1:0"#,
     );
 }
+
+#[test]
+fn a_wait_behind_a_proxy_goes_on_through_a_restart() {
+    run(
+        r#"command -v nginx > /dev/null || PATH=$PATH:/usr/sbin; command -v nginx || exit 0
+api=$(address) proxy=$(address); start s1 --bootstrap --api="$api"
+echo "daemon off; master_process off; pid pid; events {} http { access_log off; $(printf '%s_temp_path tmp; ' client_body proxy fastcgi uwsgi scgi)
+server { listen $proxy; location / { proxy_pass http://$api; } } }" > nginx.conf; nginx -p "$PWD" -c nginx.conf -e proxy.txt &
+through() { PRISM_TIMEOUT=60s PRISM_TOKEN=$(cat s1/data/token) prismctl --api "http://$proxy" "$@"; }; soon through info
+on s1 node cordon "$(on s1 node ls | awk 'NR == 2 { print $1 }')"; submit s1 --name late -- true
+through job wait late --verbose 2> waits & waiting=$!; soon grep -q . waits; sleep 1
+halt s1; soon grep refused proxy.txt; start s1 --api="$api"
+on s1 node uncordon "$(on s1 node ls | awk 'NR == 2 { print $1 }')"; wait $waiting"#,
+    );
+}

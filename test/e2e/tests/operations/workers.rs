@@ -141,3 +141,12 @@ submit s1 --name moves -- 'echo try $PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT =
 soon says 'try 1' on s1 job logs moves --task 0; on s1 node uncordon s1; on s1 node drain w1 --deadline 0; on s1 job wait moves
 says 'try 1' on s1 job logs moves --task 0 --attempt 1"#);
 }
+
+#[test]
+fn a_worker_keeps_the_address_that_it_was_told_though_the_server_names_another() {
+    run(
+        r#"at=$(address); serve s1 --bootstrap --name=s1 --serf="$at" --advertise="$(address)"; on s1 server join-token > w1.token
+start w1 --role=worker --name=w1 --join="$at" --token-file=w1.token
+for starts in 1 2 3; do soon eval "[ \$(grep -c connected w1.log) = $starts ]"; halt w1; start w1; done"#,
+    );
+}

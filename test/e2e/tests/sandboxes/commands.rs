@@ -139,7 +139,7 @@ fn a_user_works_in_what_was_copied_in_before_and_has_sudo_with_any_path() {
         r#"
 inside 'touch f; chown nobody f' || exit 0
 mkdir project; touch project/a; sb cp project box:
-sb exec -u user -w fresh/er box -- sh -ec 'test -O .; echo more >> /work/project/a; touch /work/project/b'
+sb exec -u user -w '~/fresh/er' box -- sh -ec 'test -O .; echo more >> /work/project/a; touch /work/project/b'
 same "$(sb exec -u user -e PATH=/usr/bin:/bin box -- sudo id -u)" 0
 same "$(inside 'su - root -c "sudo id -u"')" 0
 "#,
@@ -152,6 +152,21 @@ fn shared_memory_is_empty_at_each_start() {
         r#"
 inside 'mkdir /dev/shm/many; touch /dev/shm/one /dev/shm/many/two kept'
 sb stop box; sb start box; same "$(inside 'ls -A /dev/shm/; ls')" kept
+"#,
+    );
+}
+
+#[test]
+fn a_command_has_as_many_arguments_as_a_project_has_files() {
+    with_box(r#"same "$(sb exec box -- sh -c 'echo $#' sh $(seq -f 'src/file-%g.py' 5000))" 5000"#);
+}
+
+#[test]
+fn a_command_that_is_cut_off_does_not_end_well() {
+    with_box(
+        r#"
+sb exec box -- sh -c 'trap "exit 0" TERM; touch begun; sleep 600 & wait' & command=$!
+soon inside 'test -e begun'; sb stop box; ends 143 wait $command
 "#,
     );
 }

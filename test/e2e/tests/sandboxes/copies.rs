@@ -124,3 +124,13 @@ sb cp box:made link; test -L link; same "$(cat real)" new
 "#,
     );
 }
+
+#[test]
+fn a_source_that_is_missing_is_named_and_the_others_come() {
+    with_box(
+        r#"
+inside 'touch a.csv b.png'
+fails '*.pdf' sb cp 'box:*.{csv,pdf,png}' got/; same "$(ls got | xargs)" 'a.csv b.png'
+"#,
+    );
+}

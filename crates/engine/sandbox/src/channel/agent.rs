@@ -99,9 +99,7 @@ fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
             })
         }
         Endpoint::Pack(paths) => {
-            let found: io::Result<Vec<_>> =
-                paths.iter().map(|path| transfer::expand(path)).collect();
-            let found = found?.concat();
+            let found = transfer::expand_all(&paths)?;
             through(
                 move |node| match transfer::pack(&found, node)?.failed.pop() {
                     Some(why) => Err(io::Error::other(why)),

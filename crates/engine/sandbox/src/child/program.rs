@@ -1,8 +1,10 @@
 //! A program on its way into the world: its directory, its files, its streams, and where it is found.
 
+use std::borrow::Cow;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path};
 
@@ -16,26 +18,29 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 /// Where a program works unless it says otherwise.
 pub const DEFAULT_DIRECTORY: &str = "/work";
 
+/// Where a program is to work, with its home in place of `~`.
+pub fn directory(program: &Program) -> Cow<'_, str> {
+    let home = program.env.iter().rfind(|(name, _)| name == "HOME");
+    match program.cwd.strip_prefix('~').zip(home) {
+        Some((rest, (_, home))) => format!("{home}{rest}").into(),
+        None if program.cwd.is_empty() => DEFAULT_DIRECTORY.into(),
+        None => program.cwd.as_str().into(),
+    }
+}
+
 /// Makes and enters the working directory and writes the files into it. Inside a sandbox this happens after the change of root,
 /// as root inside, so no link in an image leads anywhere else.
 pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
-    let dir = program.map_or(DEFAULT_DIRECTORY, |p| p.cwd.as_str());
-    let dir = if dir.is_empty() {
-        DEFAULT_DIRECTORY
-    } else {
-        dir
-    };
-    let home = program.and_then(|p| p.env.iter().rfind(|(name, _)| name == "HOME"));
-    let at_home = dir
-        .strip_prefix('~')
-        .zip(home)
-        .map(|(rest, (_, home))| format!("{home}{rest}"));
-    let dir = at_home.as_deref().unwrap_or(dir);
+    let dir = &*program.map_or(DEFAULT_DIRECTORY.into(), directory);
     if !dir.starts_with('/') {
         return Err(format!("working directory {dir:?} is not absolute"));
     }
     if std::env::set_current_dir(dir).is_err() {
-        fs::create_dir_all(dir).step(format_args!("make working directory {dir}"))?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(dir)
+            .step(format_args!("make working directory {dir}"))?;
         std::env::set_current_dir(dir).step(format_args!("enter working directory {dir}"))?;
     }
     // A directory that is not beneath the root any more has no name (CVE-2024-21626).

@@ -76,7 +76,7 @@ pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
     if (uid, gid) == (0, 0) {
         return Ok((None, program));
     }
-    user.make_room(home, &program.cwd);
+    user.make_room(home, &super::program::directory(&program));
     Ok((Some(user), program))
 }
 

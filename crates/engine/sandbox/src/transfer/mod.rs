@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 
 pub use pack::pack;
-pub(crate) use patterns::expand;
+pub(crate) use patterns::expand_all;
 pub(crate) use steady::Steady;
 pub use unpack::{Target, unpack};
 

@@ -71,7 +71,11 @@ pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failur
             .await?
         }
         (None, [(sandbox, path)]) if of_one && is_stream(&args.to) => {
-            let mut bytes = sandboxes.files(sandbox).read(path).await?;
+            let read = sandboxes.files(sandbox).read(path).await;
+            let mut bytes = read.map_err(|e| match path.contains(['*', '?', '[', '{']) {
+                true => Failure::from(e).next("a stream takes one file by its name; for a pattern: prismctl sandbox exec NAME -- sh -c 'cat PATTERN'"),
+                false => e.into(),
+            })?;
             // Opened anew, a file behind one of ours would have another position, and be written over.
             let mut to: Box<dyn Write> = match args.to.to_str() {
                 Some("-" | "/dev/stdout" | "/dev/fd/1") => Box::new(io::stdout()),

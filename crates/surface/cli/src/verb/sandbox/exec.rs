@@ -250,6 +250,8 @@ fn write(stream: Stream, data: &[u8]) -> Result<(), Failure> {
 fn status(exit: &ExitView) -> Exit {
     let code = match (exit.code, exit.signal, exit.reason) {
         (_, _, Some(prism_types::Reason::Timeout)) => 124,
+        // It has ended well at SIGTERM, and not done its work.
+        (Some(0), _, Some(prism_types::Reason::Cancelled)) => 143,
         (Some(code), _, _) => u8::try_from(code & 0xff).unwrap_or(1),
         (None, Some(signal), _) => u8::try_from(128 + (signal & 0x7f)).unwrap_or(1),
         (None, None, Some(prism_types::Reason::StartFailed)) => 127,

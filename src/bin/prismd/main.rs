@@ -108,7 +108,16 @@ fn without_server(args: &Args) -> Option<ExitCode> {
     let wrong = |why: &str| prism_cli::fail(Fault::Usage.as_code(), EXIT_USAGE, why, None);
     if let Some(asked) = args.recover() {
         return Some(match asked {
-            Ok((data, yes)) => prism_cli::recover(&data, yes),
+            Ok((data, yes)) => {
+                let code = Fault::DataInUse.as_code();
+                match prism_node::is_running(&data)
+                    .then(|| places::taken(code, &data))
+                    .flatten()
+                {
+                    Some((message, next)) => prism_cli::fail(code, 1, &message, Some(&next)),
+                    None => prism_cli::recover(&data, yes),
+                }
+            }
             Err(why) => wrong(&why),
         });
     }
@@ -202,7 +211,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config
 }
 
-async fn serve(settings: Settings) -> Result<(), Failed> {
+/// Warns of what else this machine has of Prism, and lets that be found from here.
+fn look_around(settings: &Settings) {
     if let Ok(usual) = places::default_data_dirs() {
         end::warn_of_others(&settings.data_dir, &usual);
     }
@@ -212,6 +222,10 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
     if settings.mode == Mode::Bootstrap {
         places::note_worker_beside(&settings.data_dir);
     }
+}
+
+async fn serve(settings: Settings) -> Result<(), Failed> {
+    look_around(&settings);
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {
         signals::outlive_hangups();

@@ -72,6 +72,13 @@ impl Args {
             }
             (None, _) => mode(self.command.as_ref(), bootstrap, worker, join.is_some())?,
         };
+        let founds = || {
+            let data = data_dir(self.data_dir.clone().or(file.data_dir.clone()), mode);
+            data.is_ok_and(|data| prism_node::started_as(&data).is_none())
+        };
+        if mode == Mode::Bootstrap && join.is_none() && has_join_token() && founds() {
+            return Err("this would begin a cluster of its own, and --token-file has the join token of another: name that with --join (PRISM_JOIN), for a worker with --role=worker (PRISM_ROLE)".to_owned());
+        }
         match (join, was) {
             (None, Some(StartedAs::Worker)) => Ok((mode, Vec::new())),
             // The first server is told where the others are now, and its unit file still says how it began.

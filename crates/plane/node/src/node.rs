@@ -38,6 +38,8 @@ use crate::{
 
 /// How long the parts of a node may take to stop.
 pub(crate) const STOP_WAIT: Duration = Duration::from_secs(10);
+/// After so long work that ends with the node is asked to, whatever else has not stopped.
+const WORK_FIRST: Duration = Duration::from_secs(1);
 /// The exit status of a process in which a part of the node panicked.
 const EXIT_PANIC: i32 = 70;
 /// Logs kept on a node.
@@ -182,9 +184,8 @@ async fn start_on(
     )
     .await?;
     let follow = |pin| credentials::follow_pin(told, pin, parts.stop_serving.clone());
-    parts
-        .serving
-        .extend(served.pin.map(follow).map(tokio::spawn));
+    let following = served.pin.map(follow).map(tokio::spawn);
+    parts.serving.extend(following);
     let serve = tokio::spawn(serve_api(listener, gateway, served.face));
     let session = session::keep(parts.seats.clone(), way, worker, parts.stop_serving.clone());
     parts.serving.extend([serve, tokio::spawn(session)]);
@@ -430,17 +431,26 @@ impl Node {
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop_serving.cancel();
-            for part in self.serving {
-                if tokio::time::timeout(STOP_WAIT, part).await.is_err() {
-                    tracing::warn!("a part of the node does not stop; going on without it");
+            let parts = async {
+                let end = tokio::time::Instant::now() + STOP_WAIT;
+                for part in self.serving {
+                    if tokio::time::timeout_at(end, part).await.is_err() {
+                        tracing::warn!("a part of the node does not stop; going on without it");
+                    }
                 }
-            }
+            };
+            let mut parts = std::pin::pin!(parts);
+            // A part may wait for servers that are gone, and whoever stops a container does not.
+            let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
             let (runtime, runs_end) = (self.runtime, self.runs_end);
             let ended = tokio::task::spawn_blocking(move || {
                 if runs_end {
                     runtime.shutdown();
                 }
             });
+            if !has_stopped {
+                parts.await;
+            }
             let _ended_or_panicked = ended.await;
             // Whoever takes over need not wait until this server is missed.
             self.store.hand_over().await;

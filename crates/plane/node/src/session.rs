@@ -74,8 +74,11 @@ async fn here(
 ) {
     let (control_end, worker_end) = prism_link::pair();
     let seats = seats.clone();
+    let given_up = stop.clone();
     let other = tokio::spawn(async move {
         tokio::select! {
+            // Without a majority its last reports are never taken; they are told again at the next start.
+            () = async { given_up.cancelled().await; tokio::time::sleep(BEAT * 2).await } => {}
             served = control.serve_worker(control_end, service) => if let Err(e) = served {
                 tracing::error!(error = %e, "the worker's session was refused");
             },

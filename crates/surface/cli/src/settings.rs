@@ -242,15 +242,36 @@ fn node_of_machine() -> Option<String> {
         ));
     }
     let data = crate::dirs::of_servers(false).ok()?;
-    let named = std::env::var_os("PRISM_DATA_DIR").filter(|dir| !dir.is_empty());
-    let named = named
-        .map(std::path::PathBuf::from)
-        .or_else(crate::dirs::of_settings);
+    let named = named_data();
     let is_worker = |dir| prism_node::started_as(dir) == Some(prism_node::StartedAs::Worker);
     if data.join("worker/node.json").exists() || named.as_deref().is_some_and(is_worker) {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
     let own = named.unwrap_or_else(|| data.join("server"));
+    if let Some(running) = unknown_server() {
+        return Some(running);
+    }
+    if std::fs::File::open(own.join("token")).is_ok() && !prism_node::is_running(&own) {
+        let start = how_to_start("prismd --bootstrap", true);
+        return Some(format!(
+            "the server of {} is stopped: start it, such as with `{start}`",
+            own.display()
+        ));
+    }
+    let owner = std::fs::metadata(own).ok()?.uid();
+    (owner != rustix::process::geteuid().as_raw())
+        .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
+}
+
+/// Where the environment or the machine's settings put a node's data.
+fn named_data() -> Option<std::path::PathBuf> {
+    let named = std::env::var_os("PRISM_DATA_DIR").filter(|dir| !dir.is_empty());
+    named.map(Into::into).or_else(crate::dirs::of_settings)
+}
+
+/// How to make this account's server known, if one runs from its usual place.
+pub fn unknown_server() -> Option<String> {
+    let own = named_data().or_else(|| Some(crate::dirs::of_servers(false).ok()?.join("server")))?;
     if prism_node::is_running(&own)
         && std::fs::File::open(own.join("token")).is_ok()
         && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
@@ -265,9 +286,7 @@ fn node_of_machine() -> Option<String> {
             command.trim_end()
         ));
     }
-    let owner = std::fs::metadata(own).ok()?.uid();
-    (owner != rustix::process::geteuid().as_raw())
-        .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
+    None
 }
 
 /// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,

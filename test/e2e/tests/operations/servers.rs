@@ -179,3 +179,8 @@ ip addr flush dev b0; halt s1; ip addr del 10.9.0.1/24 dev a0; serve s1; same "$
 ip addr add 10.9.0.2/24 dev a0; soon grep 'has the address 10.9.0.2 now' s1.log"#,
     );
 }
+
+#[test]
+fn a_backup_in_a_pipe_is_refused_for_that() {
+    run(r#"first; on s1 backup saved; fails 'a regular file' on s1 restore <(cat saved)"#);
+}

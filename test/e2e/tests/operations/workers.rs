@@ -150,3 +150,9 @@ start w1 --role=worker --name=w1 --join="$at" --token-file=w1.token
 for starts in 1 2 3; do soon eval "[ \$(grep -c connected w1.log) = $starts ]"; halt w1; start w1; done"#,
     );
 }
+
+#[test]
+fn a_join_token_is_not_passed_over_to_begin_a_cluster() {
+    run(r#"first; on s1 server join-token > token
+fails 'a cluster of its own' prismd --bootstrap --data-dir=other --api=127.0.0.1:0 --token-file=token"#);
+}

@@ -1,5 +1,6 @@
 //! Reading what tasks and commands write, and waiting for more of it.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -192,9 +193,18 @@ fn read_at(
     over: Option<u64>,
     follows: Option<(&Followers, u64)>,
 ) -> std::io::Result<Chunk> {
-    let moves = |to| match follows {
-        Some((all, keep)) => all.moves((dir, name_of(stream)), (offset, to), (keep, boot_now())),
-        None => Ok(()),
+    let moves = |to| {
+        let noted = follows
+            .map(|(all, keep)| all.moves((dir, name_of(stream)), (offset, to), (keep, boot_now())));
+        match noted {
+            // Whoever frees a full disk must see what is printed; a gap shows in the offsets.
+            Some(Err(e))
+                if !matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+            {
+                Err(e)
+            }
+            _ => Ok(()),
+        }
     };
     moves(offset)?;
     let mut chunk = logs::read(dir, stream, offset, max)?;

@@ -260,6 +260,10 @@ fn give_name(draft: &Path, path: &Path) -> std::io::Result<()> {
 /// What is wrong with it, or what the server says.
 pub async fn restore(args: &RestoreArgs, server: &Server, out: &Out) -> Done {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
+    if args.file.as_os_str() == "-" || fs::metadata(&args.file).is_ok_and(|meta| !meta.is_file()) {
+        let why = "a backup is checked whole before it is sent, which takes a regular file";
+        return Err(unreadable(&args.file, why).next("save it first; into a container: docker cp"));
+    }
     let summary = opened(&args.file, passphrase.as_deref())?;
     let file = File::open(&args.file).map_err(|e| unreadable(&args.file, e))?;
     let content = content(file, passphrase.as_deref());

@@ -82,6 +82,7 @@ fn when(at: Option<SystemTime>, now: SystemTime) -> String {
     };
     at.map_or_else(String::new, |at| {
         let (at, now) = (ms(at), ms(now));
+        let now = now.max(at.after(prism_types::Millis(1_000)));
         format!(
             ", written {} ({} ago)",
             human::moment(at),

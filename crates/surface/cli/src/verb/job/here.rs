@@ -56,6 +56,9 @@ async fn show(
         return None;
     }
     out.note("no server is known or reached; these ran on this machine without one");
+    if let Some(other) = crate::settings::unknown_server() {
+        out.note(&other);
+    }
     let shown = repeat(out, list.watch, async || {
         let mut jobs = run::all(out).await;
         jobs.retain(|job| is_meant(job) && which.takes(job));

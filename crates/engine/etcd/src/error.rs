@@ -169,7 +169,7 @@ impl Fault {
                 "set --max-request-bytes of etcd back to 1.5 MiB or more, or lower the bytes of a request here"
             }
             Some(Kind::Denied | Kind::Token) => {
-                "check user and password, and that the user may read and write everything beneath the prefix"
+                "check user and password, and that the user may read and write everything beneath the prefix; a password that was changed counts from a restart of prismd"
             }
             Some(Kind::Named) => {
                 "while it has users, give Prism a client certificate without a common name (CN): the user says who it is"

@@ -36,7 +36,10 @@ fn path_of(ask: &Ask) -> Answered<String> {
     if path.split('/').any(|part| part.len() > 255) {
         return Err(bad("has a name of more than 255 bytes"));
     }
-    Ok(absolute(path))
+    Ok(match path.strip_prefix('~') {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
+        _ => absolute(path),
+    })
 }
 
 /// A path in a sandbox; relative ones are beneath its working directory.

@@ -14,6 +14,11 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_listener::{ClusterListener, unix_now};
 use crate::{Authority, MemberError, Membership, alpn};
 
+/// What a server says that has missed a whole change of the root.
+const LEFT_BEHIND: &str = "the root of the cluster was changed while this server was away, or after its directory was copied: no other member \
+                           trusts it any more. On another server: prismctl peer rm NAME; then let this one join with an empty directory. \
+                           If it is the only one: prismctl backup, and restore that into a new cluster";
+
 /// How often it is looked at while the root is being changed.
 pub(crate) const PACE: Duration = Duration::from_millis(500);
 /// Most workers that are asked to come again at each look.
@@ -220,10 +225,7 @@ impl ClusterListener {
     fn left_behind(&self) {
         let first = !std::mem::replace(&mut self.watch().left_behind, true);
         if first {
-            tracing::error!(
-                "the root of the cluster was changed while this server was away: no other member trusts it any more. On another \
-                 server: prismctl peer rm NAME; then let this one join with an empty directory"
-            );
+            tracing::error!("{LEFT_BEHIND}");
         }
     }
 
@@ -234,6 +236,8 @@ impl ClusterListener {
         change: impl FnOnce(&mut Membership) -> Result<(), MemberError>,
     ) -> Result<(), MemberError> {
         let mut me = self.me();
+        // A step that could not be kept must not look taken: on a full disk it waits, and the change with it.
+        me.save(dir)?;
         change(&mut me)?;
         me.save(dir)?;
         self.trust.set_roots(&me.roots)?;
@@ -409,6 +413,7 @@ impl ClusterListener {
         let record = self.watch().record.clone();
         let under_way = record.is_some_and(|r| r.ended.is_none());
         let mut me = self.me();
+        me.save(dir)?;
         let authority = me
             .authority
             .as_mut()
@@ -438,6 +443,12 @@ impl ClusterListener {
             let next = standing.map_or(Todo::Nothing, |me| todo(&me, &rotation));
             !matches!(next, Todo::Nothing | Todo::Forget)
         });
+        if behind && self.watch().left_behind {
+            return Err(Rejection::new(
+                Reason::WrongState,
+                format!("{LEFT_BEHIND}; nothing was changed"),
+            ));
+        }
         if behind {
             let why = "the root of the cluster is being changed, and this server does not have the new one yet; nothing was changed: try again";
             return Err(Rejection::retryable(Reason::Lost, why));

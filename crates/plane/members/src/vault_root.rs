@@ -67,6 +67,8 @@ impl ClusterListener {
         roots: impl FnOnce(Option<&Vec<u8>>) -> Vec<Vec<u8>>,
     ) -> Result<(), MemberError> {
         let mut me = self.me();
+        // On a full disk the step waits.
+        me.save(dir)?;
         me.roots = roots(me.roots.first());
         me.show_roots();
         me.save(dir)?;

@@ -75,11 +75,12 @@ fn of_machine(
         SocketAddr::new(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(), 9),
     ];
     let fits = |to: &&SocketAddr| listens.is_ipv6() || to.is_ipv4();
-    if let Some((ip, to)) = peers
+    // The list of founders has this machine too, whose own name Debian puts on loopback.
+    let routes = peers
         .iter()
         .filter(fits)
-        .find_map(|to| Some((route(*to)?, *to)))
-    {
+        .filter_map(|to| Some((route(*to)?, *to)));
+    if let Some((ip, to)) = routes.min_by_key(|(ip, to)| (ip.is_loopback(), *ip == to.ip())) {
         return Some((ip, format!("from there it reaches {to}")));
     }
     // A network that was added since, such as a VPN, may have the way out by now.

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use prism_identity::{Lifetime, Trust};
@@ -31,6 +31,7 @@ pub(crate) struct Dialer {
     me: Mutex<Membership>,
     trust: Arc<Trust>,
     rejoins: AtomicUsize,
+    is_unsaved: AtomicBool,
     pub(crate) data: PathBuf,
 }
 
@@ -89,6 +90,7 @@ impl Dialer {
             trust: me.trust().map_err(NodeError::Member)?,
             me: Mutex::new(me),
             rejoins: AtomicUsize::new(0),
+            is_unsaved: AtomicBool::new(false),
             data,
         })
     }
@@ -188,17 +190,35 @@ impl Dialer {
         me: &mut Membership,
         dialled: Dialled,
     ) -> Result<Dialled, NodeError> {
-        if let Err(why) = renew(leader, me, self.trust.clone()).await {
+        // With a certificate that it could not keep it would count as come along, and be locked out at its next start.
+        let renewed = match me.save(&self.data) {
+            Ok(()) => renew(leader, me, self.trust.clone()).await,
+            full => full,
+        };
+        if let Err(why) = renewed {
             tracing::warn!(%why, "the root of the cluster is being changed, and this node has no new certificate yet; it is tried again");
             return Ok(dialled);
         }
         drop(dialled);
-        me.save(&self.data).map_err(NodeError::Member)?;
+        self.keep(me)?;
         tracing::info!(
             "this node has a new certificate, for the root of the cluster is being changed"
         );
         let again = dial_session(leader, me, self.trust.clone()).await;
         again.map_err(NodeError::Member)
+    }
+
+    fn keep(&self, me: &Membership) -> Result<(), NodeError> {
+        let saved = me.save(&self.data);
+        self.is_unsaved.store(saved.is_err(), Ordering::Relaxed);
+        saved.map_err(NodeError::Member)
+    }
+
+    /// Writes down a certificate that the disk did not take when it was new.
+    pub(crate) async fn keep_unsaved(&self) {
+        if self.is_unsaved.load(Ordering::Relaxed) {
+            let _tried_again_later = self.keep(&*self.me.lock().await);
+        }
     }
 
     /// Gets a new certificate from any server.
@@ -208,7 +228,7 @@ impl Dialer {
             for address in resolve(&server).await.unwrap_or_default() {
                 let mut me = self.me.lock().await;
                 match renew(address, &mut me, self.trust.clone()).await {
-                    Ok(()) => return me.save(&self.data).map_err(NodeError::Member),
+                    Ok(()) => return self.keep(&me),
                     Err(e) => last = telling(last, NodeError::Member(e)),
                 }
             }

@@ -383,6 +383,7 @@ async fn keep_certificate(dialer: Arc<Dialer>, stop: CancellationToken) {
     let jitter = u32::from_le_bytes(jitter);
     let look = async || {
         tokio::time::sleep(LOOK).await;
+        dialer.keep_unsaved().await;
         if !dialer.life().await.is_due(jitter, unix_now()) {
             return;
         }

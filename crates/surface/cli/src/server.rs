@@ -169,7 +169,7 @@ impl Server {
                 "this is the token of PRISM_TOKEN, which counts above that of a context: unset it, or have an administrator make one with `prismctl token create NAME`".to_owned()
             }
             Reason::Unauthenticated => {
-                "give a token in PRISM_TOKEN; an administrator makes one with `prismctl token create NAME`".to_owned()
+                "give a token in PRISM_TOKEN; an administrator makes one with `prismctl token create NAME`; the context that a server wrote on its own machine gets a new one when that is restarted".to_owned()
             }
             Reason::Forbidden => {
                 "have an administrator make a token that may: prismctl token create NAME --role ROLE".to_owned()

@@ -77,3 +77,15 @@ submit s1 --name held -- true; soon says pressure on s1 explain held
 umount w1/data/worker/writable; on s1 job wait held"#,
     );
 }
+
+#[test]
+fn a_change_of_the_root_waits_for_members_whose_disks_are_full() {
+    crate::in_own_network(
+        r#"mkdir w1 s3; mount -t tmpfs -o size=300m none w1; mount -t tmpfs -o size=300m none s3
+first; servers s1 s2 s3; worker s1 w1; soon says '^s3 .*voter' on s1 peer ls
+for full in w1 s3; do cat /dev/zero > $full/filler 2> /dev/null || true; done
+on s1 ca rotate; soon grep 'no new certificate yet' w1.log; lacks '^changed' on s1 ca status
+rm w1/filler s3/filler; soon says '^changed' on s1 ca status
+halt w1; crash s3; : > w1.log; start w1; serve s3; soon grep connected w1.log; works s3"#,
+    );
+}

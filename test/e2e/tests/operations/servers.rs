@@ -173,6 +173,8 @@ soon grep -r written-later s3/data/store; ends 1 grep -r written-later s2/data/s
 fn a_server_finds_its_address_without_a_router_keeps_it_without_a_network_and_sees_it_change() {
     crate::in_own_network(
         r#"ip link add name a0 type veth peer name b0; ip link set a0 up; ip link set b0 up; ip addr add 10.9.0.1/24 dev a0
+on s1 server bootstrap-token > all.token; boot f1 --bootstrap-expect=3 --join=127.0.1.1:4300,10.9.0.7:4300,10.9.0.8:4300 --token-file=all.token --serf=0.0.0.0:4300
+soon grep 'address=10.9.0.1:4300' f1.log; crash f1
 serve s1 --bootstrap --name=s1 --serf=0.0.0.0:4200; same "$(door s1)" 10.9.0.1:4200
 ip addr add 10.77.0.5/24 dev b0; ip route add default via 10.77.0.1; halt s1; serve s1; same "$(door s1)" 10.9.0.1:4200
 ip addr flush dev b0; halt s1; ip addr del 10.9.0.1/24 dev a0; serve s1; same "$(door s1)" 10.9.0.1:4200

@@ -134,3 +134,29 @@ fails '*.pdf' sb cp 'box:*.{csv,pdf,png}' got/; same "$(ls got | xargs)" 'a.csv 
 "#,
     );
 }
+
+#[test]
+fn what_cannot_be_sent_is_named_and_the_rest_arrives() {
+    with_box(
+        r#"
+sb create --name small --disk 10Mi; mkdir p; head -c 20000000 /dev/urandom > p/large; touch p/z run-10:30.log
+fails absent sb cp run-10:30.log absent small:; fails 'p/large' sb cp p small:
+same "$(sb exec small -- find . -type f | sort | xargs)" './p/z ./run-10:30.log'
+"#,
+    );
+}
+
+#[test]
+fn each_version_that_is_written_by_http_is_the_one_that_runs() {
+    let server = with_box("");
+    for n in 1..=4 {
+        let path = "/api/v1/sandboxes/box/files?path=~/edited.py";
+        server
+            .api()
+            .send("PUT", path, &[], format!("print({n})").as_bytes())
+            .expect(200);
+        server.bash(&format!(
+            r#"same "$(inside 'cd; python3 -c "import edited"')" {n}"#
+        ));
+    }
+}

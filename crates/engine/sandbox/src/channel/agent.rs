@@ -121,7 +121,7 @@ fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
             io::copy(&mut node, &mut io::sink())?;
             copied.clash.map_or(Ok(()), |why| {
                 Err(io::Error::other(format!(
-                    "{why}; all that has no such clash was copied"
+                    "{why}; all that has no such trouble was copied"
                 )))
             })
         }),

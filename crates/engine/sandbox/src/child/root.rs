@@ -172,7 +172,9 @@ fn hosts(name: &str) -> Step<()> {
         Ok(_) => None,
     };
     if let Some(added) = added {
-        fs::write(file, format!("{BEGIN}{name}\n{added}")).step("write /etc/hosts")?;
+        fs::write(file, format!("{BEGIN}{name}\n{added}"))
+            .and_then(|()| fs::set_permissions(file, fs::Permissions::from_mode(0o644)))
+            .step("write /etc/hosts")?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 
 use super::error::FileError;
 use super::root::{FileKind, RootDir, check, expect, failed, shown};
+use crate::transfer::times;
 
 /// How many links in the last place are followed, as the kernel does.
 const LINKS_MAX: u32 = 40;
@@ -43,6 +44,29 @@ pub struct WriteOptions {
 struct Place {
     parent: OwnedFd,
     name: OsString,
+}
+
+/// Lets build tools see that the file beside a name is another than the one that it replaces.
+fn date_as_changed(place: (&OwnedFd, &OsStr), old: &Stat, beside: &str) {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let Ok(new) = rustix::fs::openat(place.0, beside, flags, Mode::empty()) else {
+        return;
+    };
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
+    let mut new = File::from(new);
+    let time = times::replacing(
+        place,
+        old,
+        &mut new,
+        times::whole(now.tv_sec.unsigned_abs()),
+    );
+    if time.tv_sec > now.tv_sec {
+        let both = rustix::fs::Timestamps {
+            last_access: now,
+            last_modification: time,
+        };
+        let _stays_now = rustix::fs::futimens(&new, &both);
+    }
 }
 
 impl RootDir {
@@ -92,6 +116,9 @@ impl RootDir {
         )
         .and_then(|written| {
             let (parent, name) = (&place.parent, place.name.as_os_str());
+            if let Some(old) = &existing {
+                date_as_changed((parent, name), old, &temporary);
+            }
             let put = || {
                 point!("file.before_rename")?;
                 rustix::fs::renameat(parent, temporary.as_str(), parent, name)?;

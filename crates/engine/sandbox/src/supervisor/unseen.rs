@@ -36,6 +36,13 @@ pub fn explained(asked: &Asked, why: &str) -> Option<String> {
         return None;
     }
     let place = on_machine(program, name)?;
+    // Without an image it would have been seen.
+    let has_image = has_image
+        || !is_task
+            && place
+                .canonicalize()
+                .is_ok_and(|real| real.starts_with("/usr"))
+            && place.starts_with("/usr");
     let place = match place.as_path() == Path::new(name) {
         true => "it".to_owned(),
         false => place.display().to_string(),

@@ -6,7 +6,7 @@ mod pack;
 mod patterns;
 mod place;
 mod steady;
-mod times;
+pub(crate) mod times;
 mod unpack;
 
 use std::io;

@@ -1,12 +1,12 @@
 //! The time of a file that replaces another. Archives have whole seconds, and build tools must still see that it has changed.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Seek};
+use std::os::fd::OwnedFd;
 
 use rustix::fs::{self as at, Mode, OFlags, Stat, Timespec};
 use rustix::time::{ClockId, clock_gettime};
-
-use super::place::Place;
 
 /// Larger files are no sources.
 const SOURCE_MAX: u64 = 1 << 20;
@@ -14,15 +14,20 @@ const SOURCE_MAX: u64 = 1 << 20;
 const AHEAD_MAX: i64 = 60;
 
 /// The beginning of a second.
-pub(super) fn whole(seconds: u64) -> Timespec {
+pub(crate) fn whole(seconds: u64) -> Timespec {
     Timespec {
         tv_sec: i64::try_from(seconds).unwrap_or(0),
         tv_nsec: 0,
     }
 }
 
-/// The time for `new`, which was changed within the second `changed`, and replaces `old` at a place.
-pub(super) fn replacing(place: &Place, old: &Stat, new: &mut File, changed: Timespec) -> Timespec {
+/// The time for `new`, which was changed within the second `changed`, and replaces `old` under a name in a folder.
+pub(crate) fn replacing(
+    place: (&OwnedFd, &OsStr),
+    old: &Stat,
+    new: &mut File,
+    changed: Timespec,
+) -> Timespec {
     let before = Timespec {
         tv_sec: old.st_mtime,
         tv_nsec: old.st_mtime_nsec.try_into().unwrap_or(0),
@@ -47,9 +52,9 @@ pub(super) fn replacing(place: &Place, old: &Stat, new: &mut File, changed: Time
 }
 
 /// Whether both have the same content, if they are small and of one size.
-fn is_same(place: &Place, new: &mut File) -> Option<bool> {
+fn is_same(place: (&OwnedFd, &OsStr), new: &mut File) -> Option<bool> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let old = File::from(at::openat(&place.dir, &place.name, flags, Mode::empty()).ok()?);
+    let old = File::from(at::openat(place.0, place.1, flags, Mode::empty()).ok()?);
     let size = new.metadata().ok()?.len();
     if size > SOURCE_MAX || size != old.metadata().ok()?.len() {
         return None;

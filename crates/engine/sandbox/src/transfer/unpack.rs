@@ -55,7 +55,7 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
             continue;
         }
         match to.entry(&mut entry, &path) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && to.top.is_some() => {
+            Err(e) if is_of_one(&e) && to.top.is_some() => {
                 let why = about(&to.folder().join(&path), e).to_string();
                 to.copied.clash.get_or_insert(why.clone());
                 to.copied.failed.push(why);
@@ -236,8 +236,12 @@ impl Unpacker {
                     .room
                     .saturating_add(freed)
                     .checked_sub(entry.size());
-                self.target.room =
-                    room.ok_or_else(|| io::Error::other("the sandbox's disk has no room for it"))?;
+                self.target.room = room.ok_or_else(|| {
+                    io::Error::new(
+                        io::ErrorKind::FileTooLarge,
+                        "the sandbox's disk has no room for it",
+                    )
+                })?;
                 let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
                 let mut file = File::from(
                     place
@@ -245,7 +249,7 @@ impl Unpacker {
                 );
                 fill(entry, &mut file)?;
                 if let Some(old) = &before {
-                    time = times::replacing(&place, old, &mut file, time);
+                    time = times::replacing((&place.dir, &place.name), old, &mut file, time);
                 }
                 let _not_on_every_file_system =
                     file.set_permissions(Permissions::from_mode(mode & 0o777));
@@ -269,6 +273,14 @@ impl Unpacker {
         }
         Ok(())
     }
+}
+
+/// Whether what follows may still be copied.
+fn is_of_one(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::AlreadyExists | io::ErrorKind::FileTooLarge
+    )
 }
 
 fn taken(by: &str) -> io::Error {

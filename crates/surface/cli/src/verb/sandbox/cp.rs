@@ -54,15 +54,23 @@ fn there(text: &Path) -> Option<(&str, String)> {
 /// When a path is wrong or cannot be read or written, or what the server says; what was copied before stays.
 pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
     let sandboxes = server.client().sandboxes();
-    let inside: Vec<(&str, String)> = args.from.iter().filter_map(|from| there(from)).collect();
+    // Such as `run-10:30.log`.
+    let is_here = |from: &Path| there(&args.to).is_some() && from.exists();
+    let theirs = args.from.iter().filter(|from| !is_here(from));
+    let inside: Vec<(&str, String)> = theirs.filter_map(|from| there(from)).collect();
     let of_one = inside.len() == args.from.len()
         && inside.iter().all(|(sandbox, _)| *sandbox == inside[0].0);
     let copied = match (there(&args.to), &inside[..]) {
         (Some((sandbox, to)), []) => {
+            let any = args.from.iter().any(|from| from.exists());
             let sources = args
                 .from
                 .iter()
-                .map(|from| source(from))
+                // One that is missing beside others is told of as they are packed.
+                .map(|from| match any && !from.exists() && !is_stream(from) {
+                    true => Ok(from.clone()),
+                    false => source(from),
+                })
                 .collect::<Result<_, _>>()?;
             put(
                 sources,

@@ -27,7 +27,14 @@ const OWN: &[(&str, &str)] = &[
     // Root and the other users share their repositories.
     ("gitconfig", "[safe]\n\tdirectory = *\n"),
     // A login forgets the PATH that has `sudo`.
-    ("profile", "PATH=/run/prism/bin:${PATH#/run/prism/bin:}\n"),
+    (
+        "profile",
+        r#"PATH=/run/prism/bin:${PATH#/run/prism/bin:}
+if [ -n "${PS1-}" ] && [ -n "${BASH-}" ] && [ -r /etc/bash.bashrc ]; then . /etc/bash.bashrc; fi
+for part in /etc/profile.d/*.sh; do if [ -r "$part" ]; then . "$part"; fi; done
+unset part
+"#,
+    ),
     (
         "nsswitch.conf",
         "passwd: files\ngroup: files\nhosts: files dns\n",
@@ -111,7 +118,7 @@ impl Stamp {
 
 /// Fills it from the host's.
 pub fn fill(etc: &Path) -> io::Result<()> {
-    for dir in ["security", "nginx", "sudoers.d"] {
+    for dir in ["security", "nginx", "profile.d", "sudoers.d"] {
         fs::create_dir(etc.join(dir))?;
         fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
     }

@@ -24,6 +24,10 @@ use crate::{answer, list, output};
 const CHUNK: usize = 32 << 10;
 /// Longest time that a node holds an empty answer back.
 const WAIT: Duration = Duration::from_secs(20);
+/// No program's buffer for output is smaller.
+const BLOCK: usize = 256;
+/// So long the rest of a character is waited for after less than that.
+const REST: Duration = Duration::from_millis(50);
 /// Most arguments.
 const ARGS_MAX: usize = 65_536;
 
@@ -245,20 +249,37 @@ impl Streamer {
             of: LogOf::Exec(self.sandbox, self.exec.clone()),
             stream: output::link_stream(stream),
         };
-        let mut offset = 0;
+        // What is read from there on follows what is held: the beginning of a character.
+        let (mut next, mut held) = (0, Bytes::new());
+        let mut patience = WAIT;
         loop {
             let most = CHUNK.min(sink.piece());
-            let mut chunk = tap.read(offset, most, Some(WAIT)).await?;
-            let whole = whole_characters(&chunk.data);
-            if whole < chunk.data.len() && !chunk.end {
-                // The rest of the character comes with the next piece.
-                chunk.data.truncate(whole);
+            let chunk = tap.read(next, most, Some(patience)).await?;
+            let dropped = chunk.offset > next;
+            let (mut data, mut begin) = (chunk.data.clone(), chunk.offset);
+            if !held.is_empty() && dropped {
+                let event = event(stream, next - held.len() as u64, &held);
+                tap.send(sink, answer::line(&event), next).await?;
+            } else if !held.is_empty() {
+                begin = next - held.len() as u64;
+                data = [&held[..], &data[..]].concat().into();
             }
-            let dropped = chunk.offset > offset;
-            offset = chunk.offset + chunk.data.len() as u64;
-            if dropped || !chunk.data.is_empty() {
-                let event = event(stream, chunk.offset, &chunk.data);
-                tap.send(sink, answer::line(&event), offset).await?;
+            next = chunk.offset + chunk.data.len() as u64;
+            let whole = if chunk.end {
+                data.len()
+            } else {
+                whole_characters(&data)
+            };
+            held = data.split_off(whole);
+            // Programs cut text where their buffer is full. A short piece may be bytes to which an answer is awaited.
+            patience = if held.is_empty() || whole >= BLOCK {
+                WAIT
+            } else {
+                REST
+            };
+            if dropped || !data.is_empty() {
+                let event = event(stream, begin, &data);
+                tap.send(sink, answer::line(&event), next).await?;
             }
             if chunk.end {
                 return Ok(());

@@ -60,7 +60,11 @@ pub(crate) async fn pack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let path = path_of(ask)?;
     let place = place(app, ask, false).await?;
-    if ask.body.get(257..262) != Some(b"ustar") {
+    let is_empty = ask
+        .body
+        .get(..1024)
+        .is_some_and(|end| end.iter().all(|byte| *byte == 0));
+    if !is_empty && ask.body.get(257..262) != Some(b"ustar") {
         return Err(Refusal::invalid(
             "the body is to be a tar archive that is not compressed",
         ));

@@ -188,8 +188,10 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
         .ok()
         .and_then(|text| prism_types::parse_duration(&text).ok());
     let typed = globals.timeout.filter(|limit| Some(*limit) != usual);
-    if let (Some(limit), Command::Job(command)) = (typed, &mut command) {
-        command.limit(limit, out);
+    match (typed, &mut command) {
+        (Some(limit), Command::Job(command)) => command.limit(limit, out),
+        (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
+        _ => {}
     }
     let target = match globals.target()? {
         Some(target) => Some(target),

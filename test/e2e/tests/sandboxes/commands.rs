@@ -138,7 +138,7 @@ fn a_user_works_in_what_was_copied_in_before_and_has_sudo_with_any_path() {
     with_box(
         r#"
 inside 'touch f; chown nobody f' || exit 0
-mkdir project; touch project/a; sb cp project box:
+mkdir project; touch project/a; sb cp project box:; sb exec -u nobody box -- true
 sb exec -u user -w '~/fresh/er' box -- sh -ec 'test -O .; echo more >> /work/project/a; touch /work/project/b'
 same "$(sb exec -u user -e PATH=/usr/bin:/bin box -- sudo id -u)" 0
 same "$(inside 'su - root -c "sudo id -u"')" 0
@@ -168,5 +168,30 @@ fn a_command_that_is_cut_off_does_not_end_well() {
 sb exec box -- sh -c 'trap "exit 0" TERM; touch begun; sleep 600 & wait' & command=$!
 soon inside 'test -e begun'; sb stop box; ends 143 wait $command
 "#,
+    );
+}
+
+#[test]
+fn text_that_is_written_in_blocks_arrives_as_text() {
+    let server = with_box("");
+    let code = "import os, time\nall = '日本語'.encode() * 1000\nfor at in range(0, 9000, 1000): os.write(1, all[at:at + 1000]); time.sleep(0.05)";
+    let body = serde_json::json!({"argv": ["python3", "-c", code]});
+    let answer = server
+        .api()
+        .post("/api/v1/sandboxes/box/exec?stream=true", &body);
+    let events = answer.text();
+    let events = events
+        .lines()
+        .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+    let text: String = events
+        .filter_map(|event| Some(event["text"].as_str()?.to_owned()))
+        .collect();
+    assert_eq!(text, "日本語".repeat(1000));
+}
+
+#[test]
+fn a_login_reads_what_installers_leave_for_it() {
+    with_box(
+        r#"same "$(inside 'echo export A=1 > /etc/profile.d/a.sh; bash -lc "printenv A"')" 1"#,
     );
 }

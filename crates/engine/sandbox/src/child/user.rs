@@ -76,7 +76,9 @@ pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
     if (uid, gid) == (0, 0) {
         return Ok((None, program));
     }
-    user.make_room(home, &super::program::directory(&program));
+    // An account of a service, such as `nobody`, is nobody's who works here.
+    let is_person = account.is_none() || home.starts_with("/home/");
+    user.make_room((home, is_person), &super::program::directory(&program));
     Ok((Some(user), program))
 }
 
@@ -101,7 +103,7 @@ fn number(text: &str, what: &str) -> Step<u32> {
 
 impl User {
     /// A home, and a working directory to write in unless somebody has set its owner or mode. The command says what it then lacks.
-    fn make_room(&self, home: &str, cwd: &str) {
+    fn make_room(&self, (home, is_person): (&str, bool), cwd: &str) {
         if home.starts_with("/home/") && fs::create_dir(home).is_ok() {
             let _ = fs::set_permissions(home, Permissions::from_mode(0o755));
             let _ = chown(home, Some(self.uid), Some(self.gid));
@@ -109,6 +111,9 @@ impl User {
         if fs::metadata(DEFAULT_DIRECTORY).is_ok_and(|m| m.uid() == 0 && m.mode() & 0o7777 == 0o755)
         {
             let _ = fs::set_permissions(DEFAULT_DIRECTORY, Permissions::from_mode(0o777));
+        }
+        let is_roots = |m: fs::Metadata| m.uid() == 0 && m.mode() & 0o7777 == 0o777;
+        if is_person && fs::metadata(DEFAULT_DIRECTORY).is_ok_and(is_roots) {
             self.take_over(Path::new(DEFAULT_DIRECTORY));
         }
         let cwd = Path::new(DEFAULT_DIRECTORY).join(cwd);

@@ -32,6 +32,9 @@ pub struct CpArgs {
     from: Vec<PathBuf>,
     /// Where to
     to: PathBuf,
+    /// Taken from who is used to scp; folders are copied anyway
+    #[arg(short = 'r', hide = true)]
+    _recursive: bool,
 }
 
 /// Pieces between the disk and the connection.

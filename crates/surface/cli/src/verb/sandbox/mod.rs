@@ -129,6 +129,18 @@ pub enum SandboxCommand {
 }
 
 impl SandboxCommand {
+    /// Says where `--timeout` is not what people mean by it.
+    pub fn note_timeout(&self, out: &Out) {
+        let meant = match self {
+            Self::Create(_) => "the life of a sandbox is limited with --lifetime",
+            Self::Exec(_) => "the time of a command is limited with --time-limit",
+            _ => return,
+        };
+        out.note(&format!(
+            "--timeout is how long to wait for an answer of the server; {meant}"
+        ));
+    }
+
     /// The sandbox it names, and whether it changes something.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {

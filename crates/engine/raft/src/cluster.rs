@@ -240,6 +240,7 @@ impl RaftStore {
             .map(|(number, matched)| Progress {
                 heard: ago(&number),
                 number,
+                has: matched.as_ref().map_or(0, |id| id.index),
                 behind: matched.map(|id| last.saturating_sub(id.index)),
             })
             .collect()
@@ -277,6 +278,7 @@ impl RaftStore {
                 .progress()
                 .into_iter()
                 .filter(|p| votes(p.number) && p.behind.is_some())
+                .filter(|p| p.heard.is_some_and(|ago| ago < SILENT))
                 .min_by_key(|p| (p.heard.is_none_or(|ago| ago > SILENT / 4), p.behind));
             if let Some(best) = best {
                 self.hand_over_to(best.number).await;

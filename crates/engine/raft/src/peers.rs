@@ -71,6 +71,8 @@ pub struct Progress {
     pub number: u64,
     /// Entries that it does not have yet; `None` when it was never heard of in this term.
     pub behind: Option<u64>,
+    /// The index of the last entry that it has.
+    pub has: u64,
     /// How long ago it was heard of; `None` when it never was in this term.
     pub heard: Option<Duration>,
 }

@@ -198,7 +198,7 @@ fn nobody() -> Refusal {
     Refusal::new(
         Reason::NotLeader,
         "no server leads the cluster now, as far as this one knows: too few of the servers can reach each other; nothing was changed, what runs goes on. \
-         Ask another, in case only this one is cut off. Start the servers that are down, with --join if others have moved; if most are lost for good: prismctl server recover; to read what this one knows, add ?stale=true",
+         Ask another, in case only this one is cut off or refused, which its log says. Start the servers that are down, with --join if others have moved; if most are lost for good: prismctl server recover; to read what this one knows, add ?stale=true",
     )
     .retryable()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use prism_control::{Control, Seat};
 use prism_identity::{Peer, Role};
@@ -12,6 +12,9 @@ use prism_types::{NodeId, Outcome, Rejection};
 
 use crate::exchange::{Directions, Leads, ServerToken, WhoLeads};
 use crate::{ClusterListener, MemberError, alpn};
+
+/// So long it is tried who answers at a new address.
+const ASKING: Duration = Duration::from_secs(1);
 
 /// What a server knows of where it and the others are.
 #[derive(Debug)]
@@ -97,9 +100,24 @@ impl ClusterListener {
             if leader.read(same).await {
                 return Ok(());
             }
+            self.is_free_for(id, &address).await?;
             let moved = Command::MoveServer { id, address };
             leader.propose(moved, None).await.map(drop)
         })
+    }
+
+    /// Refuses a new address at which another server answers, as after settings were copied. Two that have swapped theirs pass.
+    async fn is_free_for(&self, id: NodeId, address: &str) -> Result<(), Rejection> {
+        let dialled = tokio::time::timeout(ASKING, self.dial(address, alpn::WHERE)).await;
+        match dialled.map(|dialled| dialled.map(|dialled| dialled.peer.holder.id)) {
+            Ok(Ok(other)) if other != id => Err(Rejection::new(
+                prism_types::Reason::Conflict,
+                format!(
+                    "server {other} answers at {address}, so server {id} is not there: see its --advertise"
+                ),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Asks another server who leads. If it does itself, it learns where this one is, and takes a token for those who use it.
@@ -162,7 +180,7 @@ impl ClusterListener {
     }
 
     /// Who leads; a server that says where it is now is found there from now on.
-    pub(crate) async fn directions(&self, peer: &Peer, asked: WhoLeads) -> Directions {
+    pub(crate) async fn directions(&self, peer: &Peer, mut asked: WhoLeads) -> Directions {
         let seat = self.links.seats.now();
         let mut again = false;
         if let (Some(address), Role::Server) = (&asked.address, peer.holder.role) {
@@ -174,6 +192,17 @@ impl ClusterListener {
         if let (Seat::Here(control), Role::Server) = (&seat, peer.holder.role) {
             let id = peer.holder.id;
 
+            let is_new = |s: &State| {
+                s.server(id)
+                    .is_some_and(|r| Some(&r.address) != asked.address.as_ref())
+            };
+            if control.read(is_new).await
+                && let Some(address) = &asked.address
+                && let Err(why) = self.is_free_for(id, address).await
+            {
+                tracing::error!(%why, "a server keeps the address that it had");
+                asked.address = None;
+            }
             if let Err(why) = introduced(control, id, asked).await {
                 tracing::warn!(server = %id, %why, "what a server says of itself was not noted");
                 again = why.retryable || why.outcome == Outcome::Unknown;

@@ -38,6 +38,8 @@ use crate::{
 
 /// How long the parts of a node may take to stop.
 pub(crate) const STOP_WAIT: Duration = Duration::from_secs(10);
+/// So long a leader that is to stop may wait for its last commit, which never comes without a majority.
+const LAST_COMMIT: Duration = Duration::from_secs(3);
 /// After so long work that ends with the node is asked to, whatever else has not stopped.
 const WORK_FIRST: Duration = Duration::from_secs(1);
 /// The exit status of a process in which a part of the node panicked.
@@ -456,7 +458,7 @@ impl Node {
             self.store.hand_over().await;
             self.stop_leading.cancel();
             if !self.leading.is_finished() {
-                let _ended = tokio::time::timeout(STOP_WAIT, self.leading).await;
+                let _ended = tokio::time::timeout(LAST_COMMIT, self.leading).await;
             }
             drop(self.seats);
             self.store.close().await;

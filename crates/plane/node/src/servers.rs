@@ -42,6 +42,20 @@ pub(crate) fn replicas(store: &RaftStore) -> Vec<Replica> {
     servers.into_iter().map(replica).collect()
 }
 
+/// Whether a server soon has all that this one has now. The few entries that it lacks may be large, and each commit would wait for them.
+async fn keeps_up(store: &RaftStore, number: u64) -> bool {
+    let progress = || store.progress().into_iter().find(|p| p.number == number);
+    let Some(all) = progress().and_then(|p| Some(p.has + p.behind?)) else {
+        return false;
+    };
+    let reached = async {
+        while progress().is_none_or(|p| p.has < all) {
+            tokio::time::sleep(LOOK / 25).await;
+        }
+    };
+    tokio::time::timeout(HEARD, reached).await.is_ok()
+}
+
 async fn take(store: &RaftStore, control: &Control, me: u64) {
     let wanted: Vec<ServerRecord> = control.read(|s| s.servers().cloned().collect()).await;
     if wanted.is_empty() {
@@ -51,6 +65,11 @@ async fn take(store: &RaftStore, control: &Control, me: u64) {
     let Some(step) = next_step(&wanted, &replicas(store), me) else {
         return;
     };
+    if let Step::Promote(number) = step
+        && !keeps_up(store, number).await
+    {
+        return;
+    }
     let done = match &step {
         Step::Readdress(number, address) => store.readdress(*number, address).await,
         Step::Add(number, address) => store.add(*number, address).await,

@@ -34,9 +34,10 @@ pub(crate) async fn kept_unless_joining_another(
         return Ok(kept);
     }
     let _lock = crate::joining::lock(&config.data_dir)?;
+    // One that is alone has no cluster of its own to join, so it is meant to leave that, and is refused if it was used.
     if state(&config.data_dir)
         .await
-        .is_ok_and(|state| !is_used(&state))
+        .is_ok_and(|state| state.servers().count() <= 1)
     {
         return put_aside(&config.data_dir).await.map(|()| None);
     }

@@ -133,7 +133,7 @@ pub(crate) async fn introduce(
                 return Err(crate::outcast::told(listener, &address.to_string()));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
-                tracing::warn!(%why, "a server cannot be asked who leads")
+                tracing::warn!(%why, "a server cannot be asked who leads; if the root was changed while this one was away: prismctl peer rm on another, and let it join with an empty directory")
             }
             Err(why) => tracing::debug!(%server, %why, "a server does not say who leads"),
         }
@@ -150,7 +150,12 @@ impl Dial for Way {
             // A server that has moved may be the one without whose vote no configuration says so.
             let moved = listener.moved(server).filter(|said| *said != address);
             let mut dialled = listener.dial_raft(moved.as_ref().unwrap_or(&address)).await;
-            if dialled.is_err() && moved.is_some() {
+            let is_other = |found: &prism_members::Dialled| {
+                listener
+                    .server(server)
+                    .is_some_and(|id| id != found.peer.holder.id)
+            };
+            if dialled.as_ref().map_or(true, is_other) && moved.is_some() {
                 dialled = listener.dial_raft(&address).await;
             }
             let stream = listener.judged(dialled.map_err(io::Error::other)?);

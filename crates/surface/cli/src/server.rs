@@ -245,7 +245,11 @@ impl From<ClientError> for Failure {
                     "the server at {address} is not the one that is meant: {why}; nothing was sent to it; possible interception, or its root was changed"
                 ),
             )
-            .next("get its pin from an administrator, who sees it with `prismctl ca status`; then prismctl context add NAME --api URL --pin PIN"),
+            .next("get its pin from an administrator, who sees it with `prismctl ca status`; then prismctl context add NAME --api URL --pin PIN, or put it into PRISM_PIN where that is set"),
+            ClientError::NotTheClient { address, why } if why == "NoApplicationProtocol" => {
+                let why = format!("{address} speaks no HTTP; nothing was sent");
+                Self::new(Exit::Unreachable, Fault::NotPrism, why).next("if that is the port at which machines join (4200), name that of the API (8008)")
+            }
             ClientError::NotTheClient { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,

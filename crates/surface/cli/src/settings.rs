@@ -286,7 +286,14 @@ pub fn unknown_server() -> Option<String> {
             command.trim_end()
         ));
     }
-    None
+    let is_starting =
+        prism_node::is_running(&own) && !own.join(crate::context::ADD_CONTEXT).exists();
+    is_starting.then(|| {
+        format!(
+            "a node runs from {} and serves no API yet: its log says whom it waits for",
+            own.display()
+        )
+    })
 }
 
 /// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,

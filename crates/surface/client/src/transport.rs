@@ -234,6 +234,10 @@ impl Client {
             .transpose()?;
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
+        // A server whose machine has lost its power closes nothing, and who follows it sends nothing.
+        connector.set_keepalive(Some(Duration::from_secs(10)));
+        connector.set_keepalive_interval(Some(Duration::from_secs(5)));
+        connector.set_keepalive_retries(Some(6));
         connector.set_connect_timeout(Some(CONNECT_MAX));
         let pool = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())

@@ -186,3 +186,19 @@ ip addr add 10.9.0.2/24 dev a0; soon grep 'has the address 10.9.0.2 now' s1.log"
 fn a_backup_in_a_pipe_is_refused_for_that() {
     run(r#"first; on s1 backup saved; fails 'a regular file' on s1 restore <(cat saved)"#);
 }
+
+#[test]
+fn a_server_does_not_take_the_address_of_another() {
+    run(
+        r#"first; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls; soon says '^s1 .*leader' on s1 peer ls; own=$(door s2)
+halt s2; serve s2 --advertise="$(door s1)"; soon grep 'see its --advertise' s1.log
+says "^s2 .*$own" on s1 peer ls; crash s3; works s1"#,
+    );
+}
+
+#[test]
+fn a_server_that_was_used_does_not_pass_over_another_clusters_token() {
+    run(r#"first; on s1 server join-token --role server > token
+serve own --bootstrap --name=own --serf="$(address)"; works own; halt own
+fails 'prismd end' prismd --data-dir=own/data --api=127.0.0.1:0 --join="$(door s1)" --token-file=token"#);
+}

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use rustix::fs::StatVfsMountFlags;
 
+use crate::container::in_container;
+
 /// What is lost where a sandbox cannot have its files on disk.
 pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
                            container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one: with PRISM_DATA_DIR for a server, with XDG_STATE_HOME for `prismctl run` too";
@@ -174,46 +176,6 @@ fn in_chroot() -> bool {
     same("ns/mnt") == Some(true) && same("root") == Some(false)
 }
 
-/// Whether this seems to be a container, by what the common engines leave in each.
-pub fn in_container() -> bool {
-    Path::new("/.dockerenv").exists()
-        || Path::new("/run/.containerenv").exists()
-        || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
-        || std::env::var_os("container").is_some()
-        || Path::new("/run/secrets/kubernetes.io").exists()
-        // containerd and BuildKit leave no mark. A system that was booted from a stick has such a root too, and systemd.
-        || is_overlay(Path::new("/")) && !Path::new("/run/systemd/system").exists()
-}
-
-/// Whether what is at a path is lost when this container is replaced: on its own file system, in memory, or on a volume without a name.
-pub fn goes_with_container(path: &Path) -> bool {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let is_in_memory = rustix::fs::statfs(path).is_ok_and(|fs| fs.f_type == libc::TMPFS_MAGIC);
-    in_container() && (is_overlay(path) || is_in_memory || is_on_nameless_volume(&mounts, path))
-}
-
-fn is_on_nameless_volume(mounts: &str, path: &Path) -> bool {
-    let above = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(3);
-        let (source, at) = fields.next().zip(fields.next())?;
-        path.starts_with(at).then_some((at.len(), source))
-    });
-    let Some((_, source)) = above.max_by_key(|(length, _)| *length) else {
-        return false;
-    };
-    let name = source
-        .strip_suffix("/_data")
-        .and_then(|dir| dir.rsplit('/').next());
-    source.contains("/kubernetes.io~empty-dir/")
-        || name.is_some_and(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
-}
-
-/// Whether a path is on the kind of file system that containers have as their own.
-fn is_overlay(path: &Path) -> bool {
-    const OVERLAY: rustix::fs::FsWord = 0x794c_7630;
-    rustix::fs::statfs(path).is_ok_and(|fs| fs.f_type == OVERLAY)
-}
-
 fn has_filter() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status.lines().any(|line| line == "Seccomp:\t2")
@@ -224,20 +186,4 @@ fn is_older_than(version: (u32, u32)) -> bool {
     let release = uname.release().to_string_lossy();
     let mut numbers = release.split(['.', '-']).map(|n| n.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < version
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_volume_without_a_name_is_known_by_its_number() {
-        let mounts = |name: &str| {
-            format!("1 0 0:1 / / rw\n2 1 8:1 /docker/volumes/{name}/_data /var/lib/prism rw")
-        };
-        let (data, nameless) = (Path::new("/var/lib/prism/server"), mounts(&"a1".repeat(32)));
-        assert!(is_on_nameless_volume(&nameless, data));
-        assert!(!is_on_nameless_volume(&nameless, Path::new("/data")));
-        assert!(!is_on_nameless_volume(&mounts("prism"), data));
-    }
 }

@@ -17,6 +17,7 @@ mod cgroup;
 mod channel;
 mod child;
 mod client;
+mod container;
 mod etc;
 mod file_ops;
 mod hints;
@@ -42,8 +43,9 @@ pub mod transfer;
 
 pub use channel::open_channel;
 pub use client::{Config, ProcessRuntime};
+pub use container::{goes_with_container, in_container};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
-pub use hints::{goes_with_container, has_user_unit, in_container};
+pub use hints::has_user_unit;
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
 pub use probe::probe;
 pub use scratch::{fresh, recycle};

@@ -16,6 +16,7 @@ mod input;
 mod listing;
 mod manual;
 mod output;
+mod own_node;
 mod pages;
 mod script_file;
 mod server;

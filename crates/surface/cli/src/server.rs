@@ -221,7 +221,7 @@ impl From<ClientError> for Failure {
             )
             .next(format!(
                 "start it again as it was started, such as `{}`, or name another with --api or --context",
-                crate::settings::how_to_start_again(&address)
+                crate::own_node::how_to_start_again(&address)
             )),
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(

@@ -42,7 +42,7 @@ impl SharedLimits {
     /// What a report says of them.
     pub fn told(&self, hits: Hits, report: &RunReport) -> Vec<String> {
         let mut notes = Vec::new();
-        let whose = match crate::hints::in_container() {
+        let whose = match crate::in_container() {
             true => "this container",
             false => "this account or service",
         };

@@ -186,7 +186,7 @@ fn without_users(given: bool) -> Capability {
              the pod, or NoNewPrivileges= out of the service"
         }
         // There the kernel does not heed that these two belong to root.
-        true if hints::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
+        true if crate::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
             "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
              setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }

@@ -197,6 +197,19 @@ impl Unpacker {
         Place::of(self.top.insert(top), path, self.target.inherits_owner)
     }
 
+    /// Counts a file of this size in place of what was there.
+    fn take_room(&mut self, size: u64, before: Option<at::Stat>) -> io::Result<()> {
+        let freed = before.map_or(0, |stat| u64::try_from(stat.st_blocks).unwrap_or(0) * 512);
+        let room = self.target.room.saturating_add(freed).checked_sub(size);
+        self.target.room = room.ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::FileTooLarge,
+                "the sandbox's disk has no room for it",
+            )
+        })?;
+        Ok(())
+    }
+
     fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
         let (mode, mut time) = (
             entry.header().mode()?,
@@ -229,19 +242,7 @@ impl Unpacker {
                 })?;
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let freed =
-                    before.map_or(0, |stat| u64::try_from(stat.st_blocks).unwrap_or(0) * 512);
-                let room = self
-                    .target
-                    .room
-                    .saturating_add(freed)
-                    .checked_sub(entry.size());
-                self.target.room = room.ok_or_else(|| {
-                    io::Error::new(
-                        io::ErrorKind::FileTooLarge,
-                        "the sandbox's disk has no room for it",
-                    )
-                })?;
+                self.take_room(entry.size(), before)?;
                 let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
                 let mut file = File::from(
                     place

@@ -56,7 +56,7 @@ async fn show(
         return None;
     }
     out.note("no server is known or reached; these ran on this machine without one");
-    if let Some(other) = crate::settings::unknown_server() {
+    if let Some(other) = crate::own_node::unknown_server() {
         out.note(&other);
     }
     let shown = repeat(out, list.watch, async || {

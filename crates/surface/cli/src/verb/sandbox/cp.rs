@@ -115,6 +115,11 @@ pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failur
             return Err(Failure::usage("exactly one of the two sides must be in a sandbox, as NAME:PATH; nothing was copied").next("prismctl sandbox cp ./file box:file"));
         }
     };
+    tell(&copied, out)
+}
+
+/// Says what was copied and what was not.
+fn tell(copied: &Copied, out: &Out) -> Result<(), Failure> {
     for path in &copied.left_out {
         out.note(&format!("left out: {path}: a socket, pipe or device"));
     }

@@ -1,0 +1,92 @@
+//! What to tell somebody who reaches no server, by the node that this machine has and how Prism is installed.
+
+/// How to use the node that this container or account has already, if its context is elsewhere, or it is a worker or another account's server.
+pub fn node_of_machine() -> Option<String> {
+    use std::os::unix::fs::MetadataExt;
+    if let Some(usual) =
+        crate::dirs::usual_config().filter(|dir| dir.join("contexts.toml").exists())
+    {
+        return Some(format!(
+            "{} has contexts, where a service writes that lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
+            usual.display()
+        ));
+    }
+    let data = crate::dirs::of_servers(false).ok()?;
+    let named = named_data();
+    if data.join("worker/node.json").exists() || named.as_deref().is_some_and(is_worker) {
+        return Some("this machine is a worker: run the command on its server".to_owned());
+    }
+    let own = named.unwrap_or_else(|| data.join("server"));
+    if let Some(running) = unknown_server() {
+        return Some(running);
+    }
+    if std::fs::File::open(own.join("token")).is_ok() && !prism_node::is_running(&own) {
+        let start = how_to_start("prismd --bootstrap", true);
+        return Some(format!(
+            "the server of {} is stopped: start it, such as with `{start}`",
+            own.display()
+        ));
+    }
+    let owner = std::fs::metadata(own).ok()?.uid();
+    (owner != rustix::process::geteuid().as_raw())
+        .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
+}
+
+/// Where the environment or the machine's settings put a node's data.
+fn named_data() -> Option<std::path::PathBuf> {
+    let named = std::env::var_os("PRISM_DATA_DIR").filter(|dir| !dir.is_empty());
+    named.map(Into::into).or_else(crate::dirs::of_settings)
+}
+
+/// How to make this account's server known, if one runs from its usual place.
+pub fn unknown_server() -> Option<String> {
+    let own = named_data().or_else(|| Some(crate::dirs::of_servers(false).ok()?.join("server")))?;
+    if prism_node::is_running(&own)
+        && std::fs::File::open(own.join("token")).is_ok()
+        && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
+    {
+        let other = match prism_sandbox::in_container() {
+            true => " (if it is in another container: docker exec NAME prismctl …)",
+            false => "",
+        };
+        return Some(format!(
+            "a server runs from {}{other}; make it known with `{}`",
+            own.display(),
+            command.trim_end()
+        ));
+    }
+    let is_starting = prism_node::is_running(&own)
+        && !is_worker(&own)
+        && !own.join(crate::context::ADD_CONTEXT).exists();
+    is_starting.then(|| {
+        format!(
+            "a node runs from {} and serves no API yet: its log says whom it waits for",
+            own.display()
+        )
+    })
+}
+
+/// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,
+/// or the machine's.
+pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
+    let there = |path: &str| std::path::Path::new(path).exists();
+    let service = there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system");
+    match (service, rustix::process::geteuid().is_root(), is_own) {
+        (false, true, _) if crate::dirs::has_settings() => "prismd --config /etc/prism/prism.toml",
+        (false, ..) => otherwise,
+        (true, true, _) => "systemctl start prismd",
+        (true, false, true) => "systemctl --user start prismd",
+        (true, false, false) => "sudo systemctl start prismd",
+    }
+}
+
+/// The command that starts again the server that was at an address. To an account that is the machine's, unless it has one of its own,
+/// whose service takes any port.
+pub fn how_to_start_again(address: &str) -> &'static str {
+    let has_own = crate::dirs::of_servers(false).is_ok_and(|data| data.join("server").exists());
+    how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"))
+}
+
+fn is_worker(data: &std::path::Path) -> bool {
+    prism_node::started_as(data) == Some(prism_node::StartedAs::Worker)
+}

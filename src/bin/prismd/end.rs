@@ -3,6 +3,7 @@
 //! Called before Prism is removed from a machine: without its programs nobody could end that work any more.
 
 use std::fs::{File, TryLockError};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use prism_runtime::Runtime;
@@ -113,9 +114,15 @@ pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
         let data = supervisor
             .parent()
             .filter(|_| supervisor.ends_with("supervisor"));
-        if let Some(data) = data.filter(|data| !is_served(data) && !known.iter().any(|k| k == data))
-        {
-            known.push(data.to_owned());
+        match data.filter(|data| !known.iter().any(|k| k == data)) {
+            Some(data) if is_served(data) => {
+                let _nobody_reads = writeln!(
+                    std::io::stderr(),
+                    "the server or worker of {} is running, and is left alone",
+                    data.display()
+                );
+            }
+            other => known.extend(other.map(Path::to_owned)),
         }
     }
 }

@@ -17,7 +17,7 @@ pub fn troubles() -> Vec<Capability> {
 
 fn trouble(name: &str, scope: &str) -> Option<Capability> {
     let shown = output(&format!(
-        "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires"
+        "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires,Result"
     ));
     let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
     let found = match (value("ActiveState=")?, value("NRestarts=")) {
@@ -32,7 +32,11 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
     ));
     // An error's further lines are indented.
     let last = journal.lines().rfind(|line| !line.starts_with(' '));
-    let said = last.map_or_else(String::new, |line| format!("; it said last: {line}"));
+    let said = match value("Result=") {
+        // Its last words are of an earlier start then.
+        Some(how @ ("oom-kill" | "signal" | "core-dump")) => format!("; it was killed ({how})"),
+        _ => last.map_or_else(String::new, |line| format!("; it said last: {line}")),
+    };
     let sudo = match scope.is_empty() && !rustix::process::geteuid().is_root() {
         true => "sudo ",
         false => "",

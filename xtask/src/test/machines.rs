@@ -60,14 +60,18 @@ fn packages(repo: &Repo) -> Result<Vec<PathBuf>> {
 /// Makes the disks that are missing with what processor time others leave, and out of their sight. What fails here fails again at the
 /// boot, which tells why.
 pub fn make_disks(session: &Session<'_>) {
-    if cannot().is_some() {
+    let Some(scratch) = session
+        .directory("disks")
+        .ok()
+        .filter(|_| cannot().is_none())
+    else {
         return;
-    }
+    };
     for suite in SUITES {
         let mut command = Command::new("nice");
         command.args(["-n", "19", "unshare", "--mount"]);
         command.arg(session.repo.root.join("test/machines/disk.sh"));
-        let _told_at_the_boot = session.run(command.arg(suite));
+        let _told_at_the_boot = process::run(command.arg(suite), &scratch, LIMIT);
     }
 }
 

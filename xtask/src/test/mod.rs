@@ -85,13 +85,13 @@ fn run_all(groups: &[&'static Group], session: &Session<'_>, report: &Mutex<Repo
             report.add(group.name, took, outcome);
         }
     };
-    let other = session.beside()?;
     std::thread::scope(|scope| {
         if groups.iter().any(|g| g.name == "machines") {
-            scope.spawn(|| machines::make_disks(&other));
+            scope.spawn(|| machines::make_disks(session));
         }
         lane(Beside::Nothing, session);
     });
+    let other = session.beside()?;
     std::thread::scope(|scope| {
         scope.spawn(|| lane(Beside::Working, &other));
         lane(Beside::Waiting, session);

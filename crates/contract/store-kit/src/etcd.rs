@@ -28,13 +28,16 @@ pub fn has_etcd() -> bool {
     found
 }
 
-/// Ports that were free a moment ago.
+/// Ports that were free a moment ago. They are below those that the kernel hands out, so that no connection takes one while its etcd is down.
 ///
 /// # Panics
 /// When there is none.
 pub fn free_ports<const N: usize>() -> [u16; N] {
-    let bound =
-        [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("loopback has free ports"));
+    let random = std::hash::RandomState::new();
+    let ports =
+        (0..1_000).map(|n| 20_000 + (std::hash::BuildHasher::hash_one(&random, n) % 12_000) as u16);
+    let mut free = ports.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok());
+    let bound = [(); N].map(|()| free.next().expect("loopback has free ports"));
     bound.map(|listener| listener.local_addr().expect("it is bound").port())
 }
 

@@ -111,7 +111,7 @@ fn a_server_goes_on_while_nobody_reads_its_log_and_counts_what_is_missing() {
     run(r#"mkfifo s1.pipe; exec 7<> s1.pipe
 XDG_CONFIG_HOME=$PWD/s1 env --default-signal=HUP prismd --bootstrap --data-dir=s1/data --api=127.0.0.1:0 > s1.out 2>&7 & server=$!
 soon grep -q 'is ready' s1.out
-dd if=/dev/zero of=s1.pipe oflag=nonblock bs=1 count=2000000 2> /dev/null || true
+fails 'temporarily unavailable' dd if=/dev/zero of=s1.pipe oflag=nonblock bs=1 count=2000000
 kill -HUP $server; sleep 1; works s1; kill -HUP $server; works s1
 cat s1.pipe > read & kill -HUP $server
 soon eval 'kill -HUP $server; grep -a "could not be written: [1-9]" read'"#);
@@ -121,7 +121,7 @@ soon eval 'kill -HUP $server; grep -a "could not be written: [1-9]" read'"#);
 fn a_command_line_without_the_context_of_a_server_here_is_told_how_to_get_it() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism/server s1; ln -s ../state/prism/server s1/data; first
-on other info 2> said || true
+ends 4 on other info 2> said; grep 'a server runs from' said
 eval "on other $(tr -s ' \n' ' ' < said | sed -n 's/.*`prismctl \(context add [^`]*token\)`.*/\1/p')"; on other info"#,
     );
 }

@@ -36,17 +36,15 @@ fn path_of(ask: &Ask) -> Answered<String> {
     if path.split('/').any(|part| part.len() > 255) {
         return Err(bad("has a name of more than 255 bytes"));
     }
-    Ok(match path.strip_prefix('~') {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
-        _ => absolute(path),
-    })
+    Ok(absolute(path))
 }
 
-/// A path in a sandbox; relative ones are beneath its working directory.
+/// A path in a sandbox; relative ones are beneath its working directory, and `~` is root's home.
 pub(crate) fn absolute(path: &str) -> String {
-    match path.starts_with('/') {
-        true => path.to_owned(),
-        false => format!("{TASK_DIR}/{path}"),
+    match path.strip_prefix('~') {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
+        _ if path.starts_with('/') => path.to_owned(),
+        _ => format!("{TASK_DIR}/{path}"),
     }
 }
 

@@ -12,11 +12,10 @@ pub fn node_of_machine() -> Option<String> {
         ));
     }
     let data = crate::dirs::of_servers(false).ok()?;
-    let named = named_data();
-    if data.join("worker/node.json").exists() || named.as_deref().is_some_and(is_worker) {
+    let own = server_data()?;
+    if data.join("worker/node.json").exists() || is_worker(&own) {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
-    let own = named.unwrap_or_else(|| data.join("server"));
     if let Some(running) = unknown_server() {
         return Some(running);
     }
@@ -32,15 +31,19 @@ pub fn node_of_machine() -> Option<String> {
         .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
 }
 
-/// Where the environment or the machine's settings put a node's data.
-fn named_data() -> Option<std::path::PathBuf> {
+/// Where this account's server has its data: by the environment, by the machine's settings, or as usual.
+fn server_data() -> Option<std::path::PathBuf> {
     let named = std::env::var_os("PRISM_DATA_DIR").filter(|dir| !dir.is_empty());
-    named.map(Into::into).or_else(crate::dirs::of_settings)
+    let usual = || Some(crate::dirs::of_servers(false).ok()?.join("server"));
+    named
+        .map(Into::into)
+        .or_else(crate::dirs::of_settings)
+        .or_else(usual)
 }
 
-/// How to make this account's server known, if one runs from its usual place.
+/// How to make this account's server known, if one runs.
 pub fn unknown_server() -> Option<String> {
-    let own = named_data().or_else(|| Some(crate::dirs::of_servers(false).ok()?.join("server")))?;
+    let own = server_data()?;
     if prism_node::is_running(&own)
         && std::fs::File::open(own.join("token")).is_ok()
         && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))

@@ -21,6 +21,11 @@ pub const NO_FILE: &[&str] = &[
 /// Endings that languages add to the name of what they load.
 const ADDED: &[&str] = &["", ".py", ".js", ".rb", ".R"];
 
+/// Whether a character of a program's message is no part of the path before it.
+pub fn ends_path(c: char) -> bool {
+    c.is_whitespace() || "'\"`:;,()".contains(c)
+}
+
 /// Where a job came from, as far as that is known.
 #[derive(Clone, Debug)]
 pub struct Origin {
@@ -215,7 +220,7 @@ fn names(message: &str) -> Vec<Wanted> {
     let quoted = message.split(['\'', '"', '‘', '’', '`']).skip(1).step_by(2);
     // `cat: data: No such file or directory`
     let parts = message.split([':', ';', '\n']).map(str::trim);
-    let words = message.split(|c: char| c.is_whitespace() || "'\"`:;,()".contains(c));
+    let words = message.split(ends_path);
     let words = words.filter(|word| word.contains(['.', '/']));
     found.extend(quoted.chain(parts).chain(words).map(|name| (name, false)));
     let inside = found.into_iter().filter_map(|(name, is_module)| {

@@ -8,7 +8,7 @@ use super::shell::of_shell;
 use super::words::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
 use crate::output::Out;
 use crate::output::text::quoted;
-use crate::unsent::NO_FILE;
+use crate::unsent::{NO_FILE, ends_path};
 
 /// What only a sandbox lacks.
 pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
@@ -37,8 +37,7 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
 /// Something in `/dev` that a task did not find, though it is here.
 fn device(message: &str) -> Option<&str> {
     let lines = message.lines().filter(|line| says(line, NO_FILE));
-    let mut words =
-        lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "'\"`:;,()".contains(c)));
+    let mut words = lines.flat_map(|line| line.split(ends_path));
     let of_all = [
         "null", "zero", "stdin", "stdout", "stderr", "urandom", "tty",
     ];
@@ -53,9 +52,8 @@ fn unseen(message: &str) -> Option<&str> {
     if !NO_FILE.iter().any(|said| message.contains(said)) {
         return None;
     }
-    let ends = |c: char| c.is_whitespace() || "'\"`:;,()".contains(c);
     // Between quotes, as Python writes it, a path may hold blanks.
-    let mut words = message.split(['\'', '"']).chain(message.split(ends));
+    let mut words = message.split(['\'', '"']).chain(message.split(ends_path));
     words.find(|word| {
         let path = Path::new(word);
         let inside = ["/usr", "/work", "/proc", "/dev"];

@@ -8,7 +8,7 @@ use prism_spec::{IsolationSpec, JobSpec};
 use super::words::{NO_VARIABLE, not_found, says};
 use crate::output::Out;
 use crate::output::text::quoted;
-use crate::unsent::NO_FILE;
+use crate::unsent::{NO_FILE, ends_path};
 
 /// What this shell has by its home and its variables.
 pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
@@ -45,7 +45,7 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
 
 /// What a task missed in its own home, which ends with `/work`, and is in this one.
 fn in_home<'m>(message: &'m str, home: &Path) -> Option<&'m str> {
-    let words = message.split(|c: char| c.is_whitespace() || "'\"`:;,()".contains(c));
+    let words = message.split(ends_path);
     let mut paths = words.filter_map(|word| Some(word.rsplit_once("/work/")?.1));
     paths.find(|path| says(message, NO_FILE) && !path.is_empty() && home.join(path).exists())
 }

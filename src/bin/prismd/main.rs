@@ -266,10 +266,10 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
             });
         }
     };
-    let chosen = node.chosen;
+    let address = node.guessed_address;
     let failed = tokio::select! {
         outcome = node.failed() => Some(outcome),
-        why = moved::watch(chosen) => {
+        why = moved::watch(address) => {
             node.stop().await;
             return Err(Failed {
                 code: Fault::Unreachable.as_code(),

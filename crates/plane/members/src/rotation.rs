@@ -413,6 +413,7 @@ impl ClusterListener {
         let record = self.watch().record.clone();
         let under_way = record.is_some_and(|r| r.ended.is_none());
         let mut me = self.me();
+        // On a full disk nothing is begun.
         me.save(dir)?;
         let authority = me
             .authority

@@ -76,8 +76,8 @@ pub struct Node {
 
     /// Where members come to, if they may.
     pub serf: Option<String>,
-    /// The same, if it was picked among the machine's addresses.
-    pub chosen: Option<SocketAddr>,
+    /// The same, if nobody named it and it was picked among the machine's addresses.
+    pub guessed_address: Option<SocketAddr>,
     /// What those who use it from here need.
     pub credentials: watch::Receiver<Credentials>,
     /// Its name.
@@ -194,7 +194,7 @@ async fn start_on(
     Ok(Node {
         api,
         tls: config.api_tls,
-        chosen: opening.remembered.chosen.filter(|_| serf.is_some()),
+        guessed_address: opening.remembered.chosen.filter(|_| serf.is_some()),
         serf,
         credentials,
         name: identity.name,

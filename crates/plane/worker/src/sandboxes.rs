@@ -18,6 +18,7 @@ use crate::journal::Journal;
 mod ending;
 pub(crate) mod image;
 mod old_output;
+pub(crate) mod unknown;
 
 pub(crate) use ending::Phase;
 

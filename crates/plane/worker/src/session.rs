@@ -106,6 +106,8 @@ pub struct Worker {
     unwanted: BTreeSet<TaskRef>,
     /// Sandboxes that were not to run as the session began, until it is said whose files stay.
     unclaimed: BTreeSet<prism_types::SandboxId>,
+    /// Whether some of them were not named then.
+    has_unknown: bool,
     meter: Meter,
     pressure: bool,
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
@@ -206,6 +208,7 @@ impl Worker {
             lease: Lease::default(),
             unwanted: BTreeSet::new(),
             unclaimed: BTreeSet::new(),
+            has_unknown: false,
             meter,
             pressure: false,
         };
@@ -343,6 +346,7 @@ impl Worker {
         self.ask_for_time();
         self.reports.repeat();
         self.reports.trim_logs();
+        self.remove_long_unknown();
         self.shared.channels.sweep();
         self.shared.table.sweep();
         self.shared.table.sync();

@@ -156,3 +156,15 @@ fn a_join_token_is_not_passed_over_to_begin_a_cluster() {
     run(r#"first; on s1 server join-token > token
 fails 'a cluster of its own' prismd --bootstrap --data-dir=other --api=127.0.0.1:0 --token-file=token"#);
 }
+
+#[test]
+fn a_sandbox_that_is_newer_than_its_servers_disk_keeps_its_files_for_a_week() {
+    run(
+        r#"first; worker s1 w1; on s1 node cordon s1; halt s1; cp -a s1/data/store older; serve s1; healthy s1 w1
+on s1 sandbox create --name box; on s1 sandbox exec box -- sh -c 'echo mine > note'
+halt s1; rm -r s1/data/store; mv older s1/data/store; serve s1
+soon grep 'removed in a week' w1.log; same "$(cat w1/data/worker/unknown/*/upper/work/note)" mine
+halt w1; start w1; works s1; same "$(cat w1/data/worker/unknown/*/upper/work/note)" mine
+touch -h -d '8 days ago' w1/data/worker/unknown/*; soon lacks '^s\.' ls w1/data/worker/scratch"#,
+    );
+}

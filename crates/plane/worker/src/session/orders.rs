@@ -56,15 +56,7 @@ impl Worker {
                 ToWorker::SandboxStart(more) => sandboxes.extend(more),
                 ToWorker::SandboxStop(ids) => removed.extend(ids),
                 ToWorker::SandboxHalt(ids) => halted.extend(ids),
-                ToWorker::SandboxesKept(kept) => {
-                    for id in &kept {
-                        self.unclaimed.remove(id);
-                    }
-                    for sandbox in &self.unclaimed {
-                        tracing::warn!(%sandbox, "the cluster does not know this sandbox any more; its files are removed");
-                    }
-                    removed.extend(std::mem::take(&mut self.unclaimed));
-                }
+                ToWorker::SandboxesKept(kept) => self.on_kept(&kept),
             }
         }
         if !sandboxes.is_empty() {
@@ -113,6 +105,7 @@ impl Worker {
         others.retain(|id| !sandboxes.contains(id));
         self.halt_sandboxes(&others);
         self.unclaimed = others.into_iter().collect();
+        self.has_unknown = false;
         self.stop_runs(&stop, Millis(0));
     }
 

@@ -10,7 +10,7 @@ use prism_types::{RunId, RunReport, SandboxId};
 
 use super::{Worker, now};
 use crate::launch;
-use crate::sandboxes::Phase;
+use crate::sandboxes::{Phase, unknown};
 
 impl Worker {
     /// Asks all in them to end, and gives it the grace.
@@ -25,6 +25,25 @@ impl Worker {
             self.remove_files(*id);
         }
         self.halt_sandboxes(ids);
+    }
+
+    /// The cluster has said which of those that do not run it knows.
+    pub(super) fn on_kept(&mut self, kept: &[SandboxId]) {
+        let mut ids = std::mem::take(&mut self.unclaimed);
+        for id in kept {
+            ids.remove(id);
+        }
+        if let Err(e) = unknown::mark(&self.shared.config.data_dir, &ids) {
+            tracing::warn!(error = %e, "could not note which sandboxes the cluster does not know; their files stay");
+        }
+        self.has_unknown = !ids.is_empty();
+    }
+
+    pub(super) fn remove_long_unknown(&self) {
+        if self.has_unknown {
+            let expired = unknown::take_expired(&self.shared.config.data_dir);
+            self.remove_sandboxes(&expired);
+        }
     }
 
     /// A sandbox is over. The runtime forgets it before anybody is told, who could start it again.

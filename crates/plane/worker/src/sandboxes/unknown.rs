@@ -1,0 +1,54 @@
+//! Sandboxes that the cluster does not know. Its servers may have been put back to an earlier state, and then their files are somebody's
+//! only copy: they are kept for a week. Each has a link in `unknown`, which leads a person to its files and whose age counts.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use prism_types::{RunId, SandboxId};
+
+use crate::launch;
+
+const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// From now on these are the unknown ones. One that was so before keeps its age.
+pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<SandboxId>) -> io::Result<()> {
+    for (id, _) in marked(data_dir).filter(|(id, _)| !ids.contains(id)) {
+        unmark(data_dir, id)?;
+    }
+    for sandbox in ids {
+        let link = data_dir.join("unknown").join(sandbox.to_string());
+        fs::create_dir_all(data_dir.join("unknown"))?;
+        let files = launch::scratch(Path::new(".."), &RunId::sandbox(*sandbox));
+        match std::os::unix::fs::symlink(files, &link) {
+            Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
+            Err(e) => return Err(e),
+            Ok(()) => {
+                tracing::warn!(%sandbox, files = %link.display(), "the cluster does not know this sandbox any more; its files are removed in a week")
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Those whose week is over; they are not marked any more.
+pub(crate) fn take_expired(data_dir: &Path) -> Vec<SandboxId> {
+    let expired = marked(data_dir).filter(|(_, age)| *age > KEPT);
+    let ids = expired.map(|(id, _)| id);
+    ids.filter(|id| unmark(data_dir, *id).is_ok()).collect()
+}
+
+fn unmark(data_dir: &Path, id: SandboxId) -> io::Result<()> {
+    fs::remove_file(data_dir.join("unknown").join(id.to_string()))
+}
+
+fn marked(data_dir: &Path) -> impl Iterator<Item = (SandboxId, Duration)> {
+    let links = fs::read_dir(data_dir.join("unknown")).into_iter();
+    links.flatten().flatten().filter_map(|link| {
+        let id = link.file_name().to_str()?.parse().ok()?;
+        let since = link.metadata().ok()?.modified().ok()?;
+        Some((id, since.elapsed().unwrap_or_default()))
+    })
+}

@@ -17,5 +17,5 @@ fn main() -> ExitCode {
             return prism_cli::fail(code, 2, &format!("{why}; nothing was done"), None);
         }
     }
-    prism_cli::main()
+    prism_sandbox::reaping_supervisors(prism_cli::main)
 }

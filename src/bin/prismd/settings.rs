@@ -15,7 +15,7 @@ use crate::etcd::{self, StoreFile};
 use crate::issuer::{self, IssuerFile};
 use crate::places::{beside, data_dir, default_data_dirs};
 
-const HOW_TO_START: &str = "say how to start: `prismd dev` to try things, or `prismd --bootstrap` for a server that keeps its state, `prismd --join=SERVER:4200` for another server of a cluster, or `prismd --role=worker --join=SERVER:4200` to run work for one; `prismd --help` shows all";
+const HOW_TO_START: &str = "say how to start: `prismd dev` to try things, or `prismd --bootstrap` for a server that keeps its state, `prismd --join=SERVER:4200` for another server of a cluster, or `prismd --role=worker --join=SERVER:4200` to run work for one; in a file of settings these are keys, such as `bootstrap = true`; `prismd --help` shows all";
 
 impl Args {
     /// Whether the command line or the environment says how to begin, which counts above `bootstrap` of the file.

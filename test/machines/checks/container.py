@@ -4,7 +4,7 @@ import json
 import os
 import re
 
-from kit import check, main, run, same, shorter, until
+from kit import ROOT, check, main, run, same, shorter, until
 
 OPEN = os.environ["KIND"] in ("open", "account")
 PLAIN = os.environ["KIND"] == "plain"
@@ -58,6 +58,32 @@ def relative():
 def work_directory():
     said = run("echo 'ls /work || true' > lists.sh; prismctl run --local lists.sh")
     assert "lists.sh names /work" in said, said
+
+
+@check("plain tasks keep out of a project that lies at /work, and are told what they share", PLAIN and ROOT)
+def project_at_work():
+    run("mkdir -p /work/out")
+    said = run("prismctl run --local -- 'echo 1 > /work/new; cd /work; rm -rf out; ls /work/out'")
+    same(run("ls /work; rm -r /work"), "out\n", "the project")
+    assert "/work/out is this machine's" in said and "/work/new is each task's own" in said, said
+
+
+@check("a run leaves no zombie to a first process that reaps nobody")
+def zombies():
+    run("prismctl run --local -- true; prismctl doctor || true")
+    same(run("ps -eo stat,args | grep -c ^Z", status=None), "0\n", "zombies")
+
+
+@check("a script in the home that lacks a module is not said to be missing itself")
+def in_home():
+    said = run("echo 'import nope' > own.py; HOME=$PWD prismctl run --local own.py", status=1)
+    assert "~/own.py" not in said, said
+
+
+@check("a container's root is told why its task cannot write in the folder of a large id", OPEN and ROOT)
+def large_id():
+    said = run("install -d -o 1234567 large; prismctl run --local --volume large -- touch large/file", status=1)
+    assert "belongs to the id 1234567" in " ".join(said.split()), said
 
 
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)

@@ -192,6 +192,17 @@ impl JobSpec {
     /// Highest allowed `retries`.
     pub const RETRIES_MAX: u32 = 100;
 
+    /// Whether tasks find something at that path of their working directory from the start: of what is sent, or of a volume.
+    pub fn brings(&self, path: &str) -> bool {
+        let shown = self.volumes.iter().map(|volume| volume.at.as_str());
+        let shown = shown.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
+        let mut all = self.files.iter().map(|f| f.path.as_str()).chain(shown);
+        all.any(|own| {
+            let rest = own.strip_prefix(path);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        })
+    }
+
     /// Number of tasks, the aggregate included.
     pub fn task_count(&self) -> u32 {
         match &self.work {

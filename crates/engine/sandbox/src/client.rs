@@ -128,8 +128,8 @@ fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
             .arg(idle.as_millis().to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .output()
+            .stderr(Stdio::piped());
+        crate::reaper::adopting(|| command.output())
     };
     // Where the user manager is of no help, it goes without control groups, and says so.
     let helped = login::under_user_manager(stay).and_then(|command| begin(command).ok());

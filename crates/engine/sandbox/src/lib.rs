@@ -26,6 +26,7 @@ mod maker;
 mod owners;
 mod probe;
 mod procfs;
+mod reaper;
 mod scratch;
 mod seccomp;
 mod short_path;
@@ -35,6 +36,7 @@ mod supervisor;
 mod sysfs;
 mod template;
 mod wire;
+mod work_paths;
 
 pub mod files;
 pub mod image;
@@ -48,7 +50,10 @@ pub use file_ops::{Done, FileOp, Helpers, image_error};
 pub use hints::has_user_unit;
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
 pub use probe::probe;
+pub use reaper::reaping_supervisors;
 pub use scratch::{fresh, recycle};
+pub use slots::IDS;
 pub use supervisor::{
     maybe_supervise, shared_service, still_runs, supervised_directories, supervisor_main,
 };
+pub use work_paths::{is_in_machines_work, work_paths};

@@ -16,7 +16,7 @@ use crate::owners::{self, Owners};
 use crate::subids;
 
 /// Ids that one slot owns.
-pub(crate) const IDS: u32 = 65_536;
+pub const IDS: u32 = 65_536;
 
 /// First id of slot 0; below it are the host's users and the usual sub-id ranges.
 const FIRST_ID: u32 = 0x1000_0000;

@@ -17,6 +17,7 @@ pub const NO_FILE: &[&str] = &[
     "annot find module",
     "cannot load such file",
     "No module named",
+    "Directory nonexistent",
 ];
 /// Endings that languages add to the name of what they load.
 const ADDED: &[&str] = &["", ".py", ".js", ".rb", ".R"];

@@ -30,7 +30,7 @@ use crate::slots::Slot;
 use crate::supervisor::BEYOND;
 use crate::template::Template;
 
-pub use program::{not_found, plan, why};
+pub use program::{DEFAULT_DIRECTORY, not_found, plan, why};
 
 /// What every child needs from the supervisor.
 #[derive(Clone, Copy)]

@@ -8,6 +8,7 @@ use std::path::Path;
 use prism_runtime::{Launch, Program, Volume};
 
 use super::{Named, Step, program};
+use crate::work_paths::{is_in, is_in_machines_work, moved};
 
 /// Makes it beneath `scratch`, fills it and enters it. Answers the program as it is there: where it was told of `/work`, it is told of this.
 pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program> {
@@ -43,16 +44,15 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     if program.cwd.is_empty() {
         program.cwd.clone_from(&work);
     }
-    // Where the machine has a `/work` of its own, only what was sent is meant by the same name.
-    let has_own = Path::new(program::DEFAULT_DIRECTORY).exists();
-    let is_sent = |beneath: &str| !has_own || is_in(Path::new(&work), beneath);
+    // What only the machine has in a `/work` of its own is meant as it stands.
+    let is_ours = |name: &str| is_in(Path::new(&work), name) || !is_in_machines_work(name);
     for told in program.env.iter_mut().filter(|(name, _)| name == "HOME") {
-        told.1 = moved(&told.1, &work, &|_| true);
+        told.1 = moved(&told.1, &work, |_| true);
     }
-    program.cwd = moved(&program.cwd, &work, &|_| true);
+    program.cwd = moved(&program.cwd, &work, |_| true);
     let values = program.env.iter_mut().map(|(_, value)| value);
     for told in values.chain(&mut program.argv) {
-        *told = moved(told, &work, &is_sent);
+        *told = moved(told, &work, is_ours);
     }
     if program.env.iter().all(|(name, _)| name != "TMPDIR") {
         program.env.push(("TMPDIR".to_owned(), temporary));
@@ -85,40 +85,6 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
     }
 }
 
-/// Whether what follows `/work` in a text begins with the name of something in a directory.
-fn is_in(work: &Path, beneath: &str) -> bool {
-    let Some(path) = beneath.strip_prefix('/') else {
-        return false;
-    };
-    let ends = |c: char| c.is_whitespace() || "/:;,'\"&|<>()".contains(c);
-    let name = path.split(ends).next().unwrap_or_default();
-    !name.is_empty() && work.join(name).symlink_metadata().is_ok()
-}
-
-/// A text with `/work` as it is in `work`, wherever a path begins that `is_ours`, by what follows: in a command line, after `=`, between `:`.
-/// Longer names stay.
-fn moved(told: &str, work: &str, is_ours: &impl Fn(&str) -> bool) -> String {
-    let goes_on = |c: char| c.is_alphanumeric() || "_-.~".contains(c);
-    let mut text = String::with_capacity(told.len());
-    let mut rest = told;
-    while let Some(at) = rest.find(program::DEFAULT_DIRECTORY) {
-        let (before, found) = rest.split_at(at);
-        let after = &found[program::DEFAULT_DIRECTORY.len()..];
-        let last = before.chars().next_back().or(text.chars().next_back());
-        let begins = !last.is_some_and(|c| goes_on(c) || c == '/' || c == '}');
-        let whole = begins && !after.starts_with(goes_on) && is_ours(after);
-        text.push_str(before);
-        text.push_str(if whole {
-            work
-        } else {
-            program::DEFAULT_DIRECTORY
-        });
-        rest = after;
-    }
-    text.push_str(rest);
-    text
-}
-
 /// Copies what is in a directory that this node has written itself: files and directories.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
@@ -135,41 +101,4 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{is_in, moved};
-
-    #[test]
-    fn only_paths_in_the_working_directory_are_moved() {
-        for (told, there) in [
-            ("/work", "/s/1"),
-            ("/work/train.py", "/s/1/train.py"),
-            ("/worker", "/worker"),
-            ("wc -l /work/x > /work/y", "wc -l /s/1/x > /s/1/y"),
-            ("--output=/work/out.csv", "--output=/s/1/out.csv"),
-            ("/usr/lib:/work/lib:/work", "/usr/lib:/s/1/lib:/s/1"),
-            ("cd \"/work\"; ls", "cd \"/s/1\"; ls"),
-            (
-                "/home/ann/work/x $HOME/work /work.old",
-                "/home/ann/work/x $HOME/work /work.old",
-            ),
-            ("https://host/work/x", "https://host/work/x"),
-            ("", ""),
-        ] {
-            assert_eq!(moved(told, "/s/1", &|_| true), there);
-        }
-    }
-
-    #[test]
-    fn the_machines_own_directory_of_that_name_stays() {
-        let work = tempfile::tempdir().unwrap();
-        std::fs::write(work.path().join("train.py"), "").unwrap();
-        let told = "python3 /work/train.py /work/ann/data.csv > /work/out; ls /work";
-        assert_eq!(
-            moved(told, "/s/1", &|beneath| is_in(work.path(), beneath)),
-            "python3 /s/1/train.py /work/ann/data.csv > /work/out; ls /work"
-        );
-    }
 }

@@ -1,7 +1,9 @@
 //! What a task lacks for being in a sandbox: the machine's files, programs and network.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use prism_sandbox::IDS;
 use prism_spec::{ImageRef, JobSpec};
 
 use super::shell::of_shell;
@@ -15,6 +17,11 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
         out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
+    }
+    if said(&["Permission denied"])
+        && let Some((path, id)) = of_a_stranger(spec)
+    {
+        out.note(&format!("{path} belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with --isolation none"));
     }
     if said(NO_NETWORK) {
         out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
@@ -32,6 +39,16 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
         out.note(&hint);
     }
+}
+
+/// A volume of root's job whose owner no sandbox knows, and that owner.
+fn of_a_stranger(spec: &JobSpec) -> Option<(&str, u32)> {
+    let is_root = rustix::process::geteuid().is_root();
+    spec.volumes.iter().find_map(|volume| {
+        let found = std::fs::metadata(&volume.path).ok()?;
+        let id = found.uid().max(found.gid());
+        (is_root && id >= IDS).then_some((volume.path.as_str(), id))
+    })
 }
 
 /// Something in `/dev` that a task did not find, though it is here.

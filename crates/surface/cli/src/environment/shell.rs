@@ -22,7 +22,7 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
     }
     if let Some(path) = message
         .zip(std::env::home_dir())
-        .and_then(|(message, home)| in_home(message, &home))
+        .and_then(|(message, home)| in_home(spec, message, &home))
     {
         let volume = quoted(&format!("~/{path}:{path}"));
         out.note(&format!(
@@ -44,10 +44,12 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
 }
 
 /// What a task missed in its own home, which ends with `/work`, and is in this one.
-fn in_home<'m>(message: &'m str, home: &Path) -> Option<&'m str> {
-    let words = message.split(ends_path);
+fn in_home<'m>(spec: &JobSpec, message: &'m str, home: &Path) -> Option<&'m str> {
+    // Other lines, as those of a traceback, name files that were found.
+    let lines = message.lines().filter(|line| says(line, NO_FILE));
+    let words = lines.flat_map(|line| line.split(ends_path));
     let mut paths = words.filter_map(|word| Some(word.rsplit_once("/work/")?.1));
-    paths.find(|path| says(message, NO_FILE) && !path.is_empty() && home.join(path).exists())
+    paths.find(|path| !path.is_empty() && !spec.brings(path) && home.join(path).exists())
 }
 
 /// A variable that a task missed, and that this shell has.

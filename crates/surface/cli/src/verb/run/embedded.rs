@@ -71,6 +71,10 @@ pub async fn start(
         ));
     }
     if without.is_some() || job.isolation == IsolationSpec::None {
+        if let Err(why) = super::plain::can_see_volumes(job) {
+            embedded.shutdown().await;
+            return Err(Failure::file(why));
+        }
         super::plain::note_differences(submission, out);
     }
     Ok(Node {

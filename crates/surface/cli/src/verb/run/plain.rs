@@ -1,6 +1,10 @@
 //! What is otherwise for a job that runs as plain processes, as far as the job shows that it matters.
 
-use prism_spec::{Submission, TASK_DIR};
+use std::path::Path;
+
+use prism_sandbox::{is_in_machines_work, work_paths};
+use prism_spec::{JobSpec, Submission, TASK_DIR};
+use prism_types::JobId;
 
 use crate::output::Out;
 
@@ -14,7 +18,7 @@ pub fn note_differences(submission: &Submission, out: &Out) {
     let names_it = |file: &&prism_spec::FileSpec| {
         let content = submission.blobs.get(&file.sha256);
         let script = content.filter(|content| content.len() <= SCRIPT_MAX);
-        script.is_some_and(|script| names_task_dir(&String::from_utf8_lossy(script)))
+        script.is_some_and(|script| work_paths(&String::from_utf8_lossy(script)).count() > 0)
     };
     if let Some(file) = submission.spec.files.iter().find(names_it) {
         out.note(&format!(
@@ -22,33 +26,44 @@ pub fn note_differences(submission: &Submission, out: &Out) {
             file.path
         ));
     }
+    if Path::new(TASK_DIR).exists() {
+        note_two_of_a_name(&submission.spec, out);
+    }
 }
 
-fn names_task_dir(text: &str) -> bool {
-    let goes_on = |c: char| c.is_alphanumeric() || "_-.~".contains(c);
-    text.match_indices(TASK_DIR).any(|(at, found)| {
-        let begins = !text[..at].ends_with(|c| goes_on(c) || "/})".contains(c));
-        begins && !text[at + found.len()..].starts_with(goes_on)
-    })
+/// Which `/work` the command means, on a machine that has one.
+fn note_two_of_a_name(spec: &JobSpec, out: &Out) {
+    let Some(command) = spec.command_of(0, JobId::new(0, 0), 1) else {
+        return;
+    };
+    let told = command.argv.iter().chain(spec.env.values());
+    let names = told.flat_map(|text| work_paths(text).map(|(_, name)| name));
+    let (machines, own): (Vec<_>, Vec<_>) = names
+        .filter(|name| !spec.brings(name))
+        .partition(|name| is_in_machines_work(name));
+    if let Some(name) = machines.first() {
+        out.note(&format!(
+            "{TASK_DIR}/{name} is this machine's, and the same for all tasks"
+        ));
+    }
+    if let Some(name) = own.first() {
+        out.note(&format!(
+            "{TASK_DIR}/{name} is each task's own and goes with it, though this machine has a {TASK_DIR}: what is to stay belongs in a --volume"
+        ));
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::names_task_dir;
-
-    #[test]
-    fn only_the_directory_at_the_top_counts() {
-        for text in ["cd /work", "open('/work/a')", "out=/work/out"] {
-            assert!(names_task_dir(text), "{text}");
-        }
-        for text in [
-            "/worker",
-            "$HOME/work/a",
-            "${A}/work",
-            "$(pwd)/work",
-            "./work",
-        ] {
-            assert!(!names_task_dir(text), "{text}");
-        }
+/// Refuses volumes that only a sandbox can be shown.
+///
+/// # Errors
+/// The first.
+pub fn can_see_volumes(spec: &JobSpec) -> Result<(), String> {
+    let mut volumes = spec.volumes.iter().enumerate();
+    match volumes.find(|(_, v)| v.at != v.path && !Path::new(&v.at).starts_with(TASK_DIR)) {
+        None => Ok(()),
+        Some((n, volume)) => Err(format!(
+            "volumes[{n}]: a plain process cannot be shown {} at {}: leave the place out, and name it by its relative path in the command; or name it by its own",
+            volume.path, volume.at
+        )),
     }
 }

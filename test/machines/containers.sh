@@ -95,6 +95,14 @@ verdict "an image that lacks programs is not told of flags" docker run --rm --ne
 verdict "a further capability takes no sandboxes away" \
     docker run --rm --network none --cap-add SYS_ADMIN --security-opt seccomp=unconfined prism-checks:image doctor
 
+hardened() {
+    set -- --rm --network none --security-opt seccomp=unconfined -v "$run/hardened:/var/lib/prism" "$@" prism-checks:image
+    timeout 120 docker run "$@" sh -c 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done; prismctl doctor' | tr -s ' \n' ' '
+}
+hardened > /dev/null 2>&1
+verdict "root that has lost its powers over ids is told which, and what of before it cannot read" \
+    grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
+
 server=$(docker run -d --network none prism-checks:image)
 timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"
 verdict "among the processes of another container, work ends with this one" says 'ends with this container' --pid "container:$server" prism-checks:image

@@ -86,6 +86,13 @@ def large_id():
     assert "belongs to the id 1234567" in " ".join(said.split()), said
 
 
+@check("a task does not see Prism's own data beneath /usr", OPEN and ROOT)
+def data_in_usr():
+    run("mkdir -p /usr/local/var/beside")
+    said = run("XDG_STATE_HOME=/usr/local/var prismctl run --local -- 'find /usr/local/var -mindepth 1' 2> /dev/null; rm -r /usr/local/var")
+    assert "/beside" in said and "/prism/" not in said, said
+
+
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)

@@ -24,6 +24,7 @@ mod hints;
 mod login;
 mod maker;
 mod owners;
+mod private;
 mod probe;
 mod procfs;
 mod reaper;

@@ -12,6 +12,13 @@ use prism_sys::process::{self, Fork, SingleThread};
 /// Most ids that are of use in a sandbox beside 0.
 const MOST: u32 = 65_535;
 
+/// What lets root of a container map them.
+pub const FOR_ROOT: &str = "give root its powers over ids: docker run --cap-add=SETUID --cap-add=SETGID, the same under `capabilities.add` of the pod or in \
+     CapabilityBoundingSet= of the service";
+
+/// What is recorded of root, whose further ids are the same inside.
+const ALL: &str = "all";
+
 /// A process that stays outside of a new user namespace, to have ids mapped into it: who is inside may map its own only.
 pub struct Mapper {
     pid: u32,
@@ -81,17 +88,24 @@ pub fn changed(home: &Path) -> Option<Capability> {
     let now = further("/proc/self/uid_map").zip(further("/proc/self/gid_map"));
     let now =
         now.map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
+    let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
+    let has_own = map.split_whitespace().eq(["0", "0", "65536"]);
+    let now = now.or(has_own.then(|| ALL.to_owned()));
     let file = home.join("ids");
     let Ok(before) = fs::read_to_string(&file) else {
         let _then_a_change_is_not_seen = fs::write(file, now?);
         return None;
+    };
+    let mend = match before.as_str() {
+        ALL => FOR_ROOT.to_owned(),
+        _ => format!("let its range begin at {before} again"),
     };
     (now.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
         name: "same-users".into(),
         works: false,
         found: "this account's further ids are not those of before".into(),
         lost: format!(
-            "files of other users than root in earlier sandboxes and snapshots can be neither read nor removed: let its range begin at {before} again, or if none is needed, remove {}",
+            "files of other users than root in earlier sandboxes and snapshots can be neither read nor removed: {mend}, or if none is needed, remove {}",
             file.display()
         ),
         required: false,

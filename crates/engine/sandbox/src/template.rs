@@ -205,6 +205,8 @@ fn furnish(proof: SingleThread, plan: &Plan<'_>) -> Result<(), String> {
         let host = Path::new("/").join(name);
         share(&host, &at.join(name)).map_err(|e| err(&format!("share /{name}"), e))?;
     }
+    crate::private::hide(plan.home, &host_dirs(), at)
+        .map_err(|e| err("hide Prism's own data beneath /usr", e))?;
     if user {
         // Who is not root of the host may mount a /proc only where one is seen already. Sandboxes drop this one.
         let shown = at.join("proc");

@@ -64,8 +64,7 @@ impl Supervisor {
             all.push(capability(ON_DISK, false, disk, hints::NO_DISK));
         }
         if works && !self.slots.have_users() {
-            let given = self.user.is_some_and(|(uid, _)| subids::were_given(uid));
-            all.push(without_users(given));
+            all.push(without_users(self.user.map(|(uid, _)| uid)));
         }
         if works && self.user.is_some() {
             all.extend(subids::changed(&self.home.dir));
@@ -175,12 +174,15 @@ impl Supervisor {
 const USERS: &str = "user-namespaces";
 
 /// What is lost where root is the only user of a sandbox.
-fn without_users(given: bool) -> Capability {
+fn without_users(uid: Option<u32>) -> Capability {
+    let is_root = uid == Some(0);
+    let given = is_root || uid.is_some_and(subids::were_given);
     let found = match given {
         true => "the further ids of this account could not be used",
         false => "this account has no further ids",
     };
     let hint = match given {
+        true if is_root => subids::FOR_ROOT,
         true if rustix::thread::no_new_privs().unwrap_or(false) => {
             "the programs that map them get no powers under no-new-privileges: leave that out of docker run, or `allowPrivilegeEscalation: false` out of \
              the pod, or NoNewPrivileges= out of the service"

@@ -94,8 +94,16 @@ fn main() -> ExitCode {
         }
     };
     let data = settings.data_dir.clone();
+    let absent = settings.absent_token_file.clone();
     match runtime.block_on(serve(settings)) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(failed)
+            if failed.code == Fault::Usage.as_code()
+                && let Some(file) = absent =>
+        {
+            let message = format!("there is no {}: {}", file.display(), failed.message);
+            prism_cli::fail(failed.code, 1, &message, failed.next)
+        }
         Err(failed) => match places::taken(failed.code, &data) {
             Some((message, next)) => prism_cli::fail(failed.code, 1, &message, Some(&next)),
             None => prism_cli::fail(failed.code, 1, &failed.message, failed.next),

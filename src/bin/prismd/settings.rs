@@ -226,6 +226,8 @@ pub(crate) struct Settings {
     pub(crate) serf: Option<SocketAddr>,
     pub(crate) advertise: Option<String>,
     pub(crate) join: JoinConfig,
+    /// The token file that was named, if it is not there. A member needs none.
+    pub(crate) absent_token_file: Option<PathBuf>,
     pub(crate) etcd: Option<EtcdConfig>,
     pub(crate) vault: Option<VaultConfig>,
     pub(crate) strict_join: bool,
@@ -292,6 +294,7 @@ impl Settings {
             serf: serf(args.serf.or(serf_of_file).as_deref(), mode)?,
             advertise: args.advertise.or(file.advertise),
             join,
+            absent_token_file: token_file.filter(|path| !path.exists()),
             etcd: etcd::read(args.store, file.store, mode)?,
             vault: issuer::read(args.issuer, file.issuer, mode)?,
             strict_join,

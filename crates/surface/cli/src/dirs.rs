@@ -171,9 +171,15 @@ pub fn of_another(dir: &Path) -> Option<String> {
         all.map(|entry| entry.path())
     };
     let nearest = dir.ancestors().find(|path| path.exists())?;
-    // What is only missing, beneath a folder that all may enter, is nobody's.
+    // What is only missing, beneath a folder that all may enter, is nobody's; and that folder may be the system's.
     if nearest != dir && may(nearest, rustix::fs::Access::EXEC_OK) {
-        return None;
+        let uid = owner(nearest).filter(|uid| *uid != own && closed(nearest))?;
+        let first = dir.ancestors().find(|dir| dir.parent() == Some(nearest))?;
+        return Some(format!(
+            "{} belongs to uid {uid}, and this is uid {own}: as root, install -d -o {own} {}",
+            nearest.display(),
+            first.display()
+        ));
     }
     // Files of sandboxes belong to further ids of the account, so within only root's count.
     let mut within = entries(dir).flat_map(|path| entries(&path).chain([path]));

@@ -12,6 +12,9 @@ const TABLE: &str =
 /// Where prism itself puts something, or the machine's programs are.
 const TAKEN: &[&str] = &["/dev", "/etc", "/proc", "/run", "/sys", "/usr"];
 
+/// Where images keep their project, and people what they have installed by hand.
+const OF_PEOPLE: &[&str] = &["/usr/src/", "/usr/local/"];
+
 pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
     let Some(list) = top.get("volumes") else {
         return Ok(Vec::new());
@@ -103,7 +106,7 @@ pub(super) fn place(at: &str) -> Result<String, String> {
                 .strip_prefix(**taken)
                 .is_some_and(|r| r.starts_with('/'))
     });
-    match taken {
+    match taken.filter(|_| !OF_PEOPLE.iter().any(|own| place.starts_with(own))) {
         Some(&"/dev") => Err(format!(
             "{place} is in /dev, and sandboxes have no devices of the machine; `isolation: none` has them"
         )),
@@ -149,7 +152,7 @@ mod tests {
         for at in ["/", ".", "..", "/work", "/usr/lib", "/proc", "../x", "a:b"] {
             assert!(place(at).is_err(), "{at}");
         }
-        assert!(place("/users").is_ok());
+        assert!(place("/users").is_ok() && place("/usr/src/app/out").is_ok());
         let why = seen("[data, 'x:data/y']").unwrap_err();
         assert!(why.contains("in each other"), "{why}");
     }

@@ -23,6 +23,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     {
         out.note(&format!("{path} belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with --isolation none"));
     }
+    if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
+        out.note("a task can write neither in /usr nor in a volume that is read-only: show it a folder for results with --volume FOLDER, and name that by its relative path");
+    }
     if said(NO_NETWORK) {
         out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
     }

@@ -102,6 +102,8 @@ hardened() {
 hardened > /dev/null 2>&1
 verdict "root that has lost its powers over ids is told which, and what of before it cannot read" \
     grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
+chown -R 0 "$run/hardened"
+verdict "data that has lost its owners is told of" grep 'without its owners' <(hardened 2> /dev/null)
 
 server=$(docker run -d --network none prism-checks:image)
 timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"

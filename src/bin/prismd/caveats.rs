@@ -20,12 +20,25 @@ pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: sudo loginctl enable-linger $(id -un)");
     let nameless = (settings.mode != Mode::Dev && prism_sandbox::goes_with_container(&settings.data_dir))
         .then_some("warning: its data is on no volume with a name, and is lost when this container is replaced");
+    let private = (settings.allow_plain && has_private_tmp()).then_some(
+        "warning: under PrivateTmp= each restart of this service takes /tmp away from plain tasks, later ones too: leave it out, stop the service, and run prismd end",
+    );
     let end = after_stop(settings);
-    let lines: Vec<&str> = [cannot, logout, nameless, Some(&end)]
+    let lines: Vec<&str> = [cannot, logout, nameless, private, Some(&end)]
         .into_iter()
         .flatten()
         .collect();
     lines.join("\n  ")
+}
+
+/// Whether systemd has given this service a `/tmp` that it removes at the stop, which the supervisor outlives.
+fn has_private_tmp() -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    mounts.lines().any(|line| {
+        let mut fields = line.split(' ').skip(3);
+        let (from, at) = (fields.next().unwrap_or_default(), fields.next());
+        from.contains("/systemd-private-") && at == Some("/tmp")
+    })
 }
 
 /// What becomes of its work when it is stopped.

@@ -144,7 +144,8 @@ fn without_server(args: &Args) -> Option<ExitCode> {
         Err(why) => return Some(wrong(&why)),
     };
     let removes = matches!(args.command, Some(args::Verb::End { remove_files: true }));
-    Some(match end::end(&directories, removes) {
+    let ended = prism_sandbox::reaping_supervisors(|| end::end(&directories, removes));
+    Some(match ended {
         Ok(ended) => {
             // Whoever asked may not listen any more; that is no reason to fail.
             let _ = writeln!(std::io::stdout(), "ended what ran here: {ended}");

@@ -232,6 +232,21 @@ fn is_anothers(known: &Context, started: &Context) -> bool {
         && (!is_here || answers_here(&known.api))
 }
 
+/// Lets a context that a server had before, under whatever name, lead to where it listens now.
+fn follow(known: &mut Context, started: &Context) {
+    let Some(before) = on_loopback(&known.api) else {
+        return;
+    };
+    let is_same_port = started.api.ends_with(&format!(":{}", before.port()));
+    if known.api != started.api && (is_same_port || !answers_here(&known.api)) {
+        let namespace = known.namespace.take();
+        *known = Context {
+            namespace,
+            ..started.clone()
+        };
+    }
+}
+
 /// Adds or renews the context of a server that has started: under its name, else the one that it had, else `local`. `prismctl` goes on with
 /// the one that it uses, unless this one is new and started `by_hand`: nobody reads what a service says of that. Where another server has the name, this one gets its port added to it. Answers the name, and
 /// whether this one is current now.
@@ -251,6 +266,9 @@ pub fn save_started(
         .map_err(|e| ContextError(format!("{e}")))?;
     change(&path, |all| {
         let is_own = |known: &Context| known.token == context.token;
+        for known in all.contexts.values_mut().filter(|known| is_own(known)) {
+            follow(known, &context);
+        }
         if given.is_none()
             && !all.contexts.get(&name).is_some_and(is_own)
             && let Some((before, _)) = all

@@ -156,3 +156,11 @@ halt s1; soon grep refused proxy.txt; start s1 --api="$api"
 on s1 node uncordon "$(on s1 node ls | awk 'NR == 2 { print $1 }')"; wait $waiting"#,
     );
 }
+
+#[test]
+fn an_earlier_context_follows_a_server_that_gets_a_name_and_another_address() {
+    run(
+        r#"serve s1 --bootstrap; halt s1; start s1 --name=first --api="$(address)"; on s1 --context local info
+api=$(sed -n 's/^prismd is ready: http:..//p' s1.out); halt s1; start s1 --name=first --api="https://$api"; on s1 --context local info"#,
+    );
+}

@@ -68,6 +68,7 @@ impl Supervisor {
         }
         if works && self.user.is_some() {
             all.extend(subids::changed(&self.home.dir));
+            all.extend(subids::owners_lost(&self.home.dir));
         }
         if works && self.template.shares_proc {
             all.push(shared_proc());

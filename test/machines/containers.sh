@@ -105,8 +105,10 @@ verdict "root that has lost its powers over ids is told which, and what of befor
 chown -R 0 "$run/hardened"
 verdict "data that has lost its owners is told of" grep 'without its owners' <(hardened 2> /dev/null)
 
-server=$(docker run -d --network none prism-checks:image)
-timeout 60 sh -c "until docker exec $server prismctl info > /dev/null 2>&1; do sleep 0.2; done"
+server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
+verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'
+docker restart "$server" > /dev/null
+verdict "so does a command after a restart" docker exec "$server" prismctl info
 verdict "among the processes of another container, work ends with this one" says 'ends with this container' --pid "container:$server" prism-checks:image
 verdict "a token may end with a line break" docker exec "$server" sh -c 'PRISM_TOKEN="$(cat /var/lib/prism/server/token)
 " prismctl info'

@@ -9,11 +9,14 @@ const API: &str = "127.0.0.1:8008";
 
 /// The address to listen on, and whether with TLS: off loopback nothing listens without.
 pub(crate) fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool), String> {
+    // A worker opens no port, and its variables may be shared with clients.
+    let is_for_clients = |text: &&str| std::env::var("PRISM_API").is_ok_and(|set| set == *text);
+    let given = given.filter(|text| mode != Mode::Worker || !is_for_clients(text));
     let text = given.unwrap_or(API);
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let address: Option<SocketAddr> = rest.trim_end_matches('/').parse().ok();
     let Some(address) = address.filter(|_| matches!(scheme, "" | "http" | "https")) else {
-        let from = match std::env::var("PRISM_API").is_ok_and(|set| set == text) {
+        let from = match is_for_clients(&text) {
             true => "PRISM_API, which for prismd is where to listen",
             false => "--api",
         };

@@ -48,6 +48,7 @@ def packages():
 @check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
 def relative():
     run("mkdir src; touch src/own.py; PYTHONPATH=src prismctl run --local -- python3 -c 'import own'")
+    run("cd src; PYTHONPATH=:/opt CPATH=/opt prismctl run --local -- python3 -c 'import own, os; os.environ[\"CPATH\"]'")
     run("mkdir bin; ln -s /bin/true bin/tool; HOME=$PWD PATH=\"~/bin:$PATH\" prismctl run --local -- tool")
     run("mkdir -p .venv/bin; touch .venv/pyvenv.cfg; ln -s /usr/bin/python3 .venv/bin/python")
     said = run("prismctl run --local -- .venv/bin/python -V 2>&1 || true")
@@ -91,6 +92,12 @@ def data_in_usr():
     run("mkdir -p /usr/local/var/beside")
     said = run("XDG_STATE_HOME=/usr/local/var prismctl run --local -- 'find /usr/local/var -mindepth 1' 2> /dev/null; rm -r /usr/local/var")
     assert "/beside" in said and "/prism/" not in said, said
+
+
+@check("the files of a ConfigMap are sent once", PLAIN)
+def config_map():
+    run("mkdir -p map/..2026_01 && touch map/..2026_01/a && ln -s ..2026_01 map/..data && ln -s ..data/a map/a")
+    same(run("prismctl run --local --file map -- find map -type f 2> /dev/null"), "map/a\n", "files")
 
 
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)

@@ -8,13 +8,24 @@ use prism_spec::TASK_PATH;
 /// Variables that say who this is, where programs and libraries are, which GPUs are theirs, and how the network is reached.
 const PASSED_ON: &[&str] = &[
     "ALL_PROXY",
+    "BUNDLE_PATH",
+    "CARGO_HOME",
     "CLASSPATH",
+    "CMAKE_PREFIX_PATH",
     "CONDA_PREFIX",
+    "CPATH",
+    "CPLUS_INCLUDE_PATH",
+    "CUDA_HOME",
     "CUDA_VISIBLE_DEVICES",
     "CURL_CA_BUNDLE",
+    "C_INCLUDE_PATH",
+    "DOTNET_ROOT",
     "GEM_HOME",
     "GEM_PATH",
     "GIT_SSL_CAINFO",
+    "GOMODCACHE",
+    "GOPATH",
+    "GOPROXY",
     "GOROOT",
     "HIP_VISIBLE_DEVICES",
     "HTTPS_PROXY",
@@ -22,6 +33,7 @@ const PASSED_ON: &[&str] = &[
     "JAVA_HOME",
     "JULIA_DEPOT_PATH",
     "LD_LIBRARY_PATH",
+    "LIBRARY_PATH",
     "LOGNAME",
     "NODE_EXTRA_CA_CERTS",
     "NODE_PATH",
@@ -29,10 +41,14 @@ const PASSED_ON: &[&str] = &[
     "PERL5LIB",
     "PIP_CERT",
     "PIP_INDEX_URL",
+    "PKG_CONFIG_PATH",
+    "PYTHONHOME",
     "PYTHONPATH",
     "REQUESTS_CA_BUNDLE",
     "ROCR_VISIBLE_DEVICES",
+    "R_HOME",
     "R_LIBS",
+    "R_LIBS_SITE",
     "R_LIBS_USER",
     "SSL_CERT_DIR",
     "SSL_CERT_FILE",
@@ -54,7 +70,7 @@ const IN_HOME: &[(&str, &str)] = &[
 
 /// A list of folders as it is meant from this process's directory: a task has another. Any other value stays.
 fn from_anywhere(name: &str, value: String) -> String {
-    if !name.ends_with("PATH") && !name.contains("LIB") {
+    if value.is_empty() || !name.ends_with("PATH") && !name.contains("LIB") {
         return value;
     }
     let whole = value.split(':').map(|part| {
@@ -62,7 +78,8 @@ fn from_anywhere(name: &str, value: String) -> String {
         if let Some((rest, home)) = part.strip_prefix("~/").zip(std::env::home_dir()) {
             return home.join(rest).display().to_string();
         }
-        let is_relative = !part.is_empty() && !part.starts_with(['/', '~']);
+        let part = if part.is_empty() { "." } else { part };
+        let is_relative = !part.starts_with(['/', '~']);
         let whole = std::path::absolute(part).ok().filter(|_| is_relative);
         whole.map_or(part.to_owned(), |path| path.display().to_string())
     });

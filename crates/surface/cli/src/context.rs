@@ -219,7 +219,7 @@ pub fn leave_server(token: &str) -> Result<(), ContextError> {
     })
 }
 
-fn on_loopback(api: &str) -> Option<std::net::SocketAddr> {
+pub(crate) fn on_loopback(api: &str) -> Option<std::net::SocketAddr> {
     let address: std::net::SocketAddr = api.rsplit('/').next()?.parse().ok()?;
     address.ip().is_loopback().then_some(address)
 }

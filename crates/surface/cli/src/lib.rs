@@ -194,11 +194,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         _ => {}
     }
-    let target = match globals.target()? {
-        Some(target) => Some(target),
-        None => starting::wait(globals)?,
-    };
-    let Some(target) = target else {
+    let Some(target) = starting::target(globals)? else {
         return without_server(command, out);
     };
     let about = command.about();

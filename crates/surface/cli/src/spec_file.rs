@@ -176,7 +176,7 @@ fn files_beneath(
             };
             if !meta.is_dir() {
                 files.push(path);
-            } else if named.contains(&path) || is_loop() {
+            } else if named.contains(&path) || is_loop() || is_kubelets(&at, name) {
                 // It comes by its own name, or is there already.
             } else if LEFT_OUT.contains(&name) {
                 left_out.push(path);
@@ -207,6 +207,11 @@ fn files_beneath(
         )),
         false => Ok(files),
     }
+}
+
+/// Whether a folder is one in which Kubernetes keeps the files of a ConfigMap, under a name of each pod's own. Links beside it lead to them.
+fn is_kubelets(folder: &Path, name: &str) -> bool {
+    name.starts_with("..") && folder.with_file_name("..data").is_symlink()
 }
 
 type Found = ((u32, Vec<u8>), TimeMs);

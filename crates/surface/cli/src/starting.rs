@@ -6,9 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::dirs;
 use crate::exit::Failure;
 use crate::settings::{Globals, Target};
+use crate::{context, dirs};
 
 /// A process that is older was started long ago, and told nobody.
 const YOUNG: f64 = 30.0;
@@ -18,19 +18,29 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Parts of a second in which the kernel tells times.
 const TICKS: f64 = 100.0;
 
-/// Waits for it, if there is one.
+/// The server to ask; one that is about to be is waited for.
 ///
 /// # Errors
 /// Those of [`Globals::target`].
-pub fn wait(globals: &Globals) -> Result<Option<Target>, Failure> {
+pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
     let began = Instant::now();
-    while began.elapsed() < LONGEST && is_there() {
-        std::thread::sleep(LOOK);
-        if let Some(target) = globals.target()? {
-            return Ok(Some(target));
+    loop {
+        let target = globals.target()?;
+        let is_awaited = match &target {
+            None => is_there(),
+            // As after `docker restart`. Elsewhere systemd waits for the start, and processes may be too many to look at each time.
+            Some(known) => prism_sandbox::in_container() && is_there() && is_silent(&known.api),
+        };
+        if !is_awaited || began.elapsed() > LONGEST {
+            // It may have told just before it was looked for.
+            return target.map_or_else(|| globals.target(), |known| Ok(Some(known)));
         }
+        std::thread::sleep(LOOK);
     }
-    globals.target()
+}
+
+fn is_silent(api: &str) -> bool {
+    context::on_loopback(api).is_some() && !context::answers_here(api)
 }
 
 fn is_there() -> bool {
@@ -58,9 +68,13 @@ fn is_young(process: &Path, now: f64) -> bool {
     let began = rest.split_whitespace().nth(19);
     let began = began.and_then(|ticks| ticks.parse::<f64>().ok());
     let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
-    let is_worker = String::from_utf8_lossy(&line).contains("worker");
+    let is_worker = || {
+        let variables = std::fs::read(process.join("environ")).unwrap_or_default();
+        String::from_utf8_lossy(&line).contains("worker")
+            || String::from_utf8_lossy(&variables).contains("PRISM_ROLE=worker")
+    };
     name.ends_with("(prismd")
-        && !is_worker
+        && !is_worker()
         && began.is_some_and(|at| now - at / TICKS < YOUNG)
         && tells_us(process)
 }

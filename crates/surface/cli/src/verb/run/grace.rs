@@ -36,7 +36,7 @@ pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
         while nodes(server).await?.iter().any(has_work) {
             looks += 1;
             if looks == TOLD_AFTER {
-                out.note("tasks have their grace to save their work; Ctrl-C again ends them now");
+                out.note("what is done is kept; tasks have their grace to save their work; Ctrl-C again ends them now");
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -78,7 +78,10 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     let Some(mut submission) = args.what.submission(out)? else {
         return Ok(Exit::Ok);
     };
-    let target = if args.local { None } else { globals.target()? };
+    let target = match args.local {
+        true => None,
+        false => crate::starting::target(globals)?,
+    };
     let namespace = target
         .as_ref()
         .and_then(|t| t.namespace.clone())

@@ -109,6 +109,19 @@ server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
 verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'
 docker restart "$server" > /dev/null
 verdict "so does a command after a restart" docker exec "$server" prismctl info
+follows() {
+    client=$(docker run -d --network "container:$server" -e PRISM_API=https://127.0.0.1:8008 -e "PRISM_TOKEN=$(docker exec "$server" cat /var/lib/prism/server/token)" \
+        -e "PRISM_PIN=$(docker exec "$server" sed -n 's/^pin = "\(.*\)"/\1/p' /root/.config/prism/contexts.toml)" prism-checks:image events --follow)
+    timeout 60 sh -c "until docker logs $client | grep -q job; do sleep 0.2; done"
+    docker stop "$client" > /dev/null
+    docker inspect --format '{{.State.ExitCode}}' "$client" | grep -x 143 && docker rm -v "$client"
+}
+verdict "a command that is its container's first process ends when it is asked to" follows
+install -d -o 1234567 -g 1234567 -m 750 "$run/large"
+verdict "root runs work from a folder of a large id" docker run --rm --network none --security-opt seccomp=unconfined -v "$run/large:/var/lib/prism" \
+    prism-checks:image sh -ec 'prismctl run --disk 10Mi --file /etc/hostname -- true
+    prismd --bootstrap --api=127.0.0.1:0 & for _ in $(seq 300); do prismctl info && break; sleep 0.2; done
+    prismctl sandbox create --name box; prismctl sandbox snapshot box'
 verdict "among the processes of another container, work ends with this one" says 'ends with this container' --pid "container:$server" prism-checks:image
 verdict "a token may end with a line break" docker exec "$server" sh -c 'PRISM_TOKEN="$(cat /var/lib/prism/server/token)
 " prismctl info'

@@ -57,6 +57,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         ),
     };
     let saved = saved.map_err(|e| e.to_string()).and_then(|saved| {
+        context::mark_told(&saved.0);
         // A service that is kept out of the home, which people's `prismctl` is not.
         match notify::is_service() && prism_cli::dirs::is_temporary(&saved.0) {
             true => Err("this service has no home directory that it may write".to_owned()),

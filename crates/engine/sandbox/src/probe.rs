@@ -25,6 +25,7 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
             ..broken(hints::NO_PROC.to_owned())
         }];
     }
+    remove_abandoned(dir);
     if let Err(e) = fs::create_dir_all(&own) {
         return vec![broken(format!("make {}: {e}", own.display()))];
     }
@@ -48,6 +49,21 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
     // An overlay leaves directories there that only this way removes.
     let _ = fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
     found
+}
+
+/// Removes the directories of trials that were killed. None takes an hour; a process's number says nothing among containers.
+fn remove_abandoned(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix("doctor-"));
+        let age = entry.metadata().and_then(|meta| meta.modified());
+        let age = age.ok().and_then(|at| at.elapsed().ok());
+        if number.is_some_and(|n| n.parse::<u32>().is_ok())
+            && age.is_some_and(|age| age.as_secs() > 3_600)
+        {
+            let _ = fs::File::open(dir).and_then(|dir| remove_tree(dir, &name));
+        }
+    }
 }
 
 /// What works of what sandboxes are made of, without a supervisor: each part is tried in a process without threads, which is this

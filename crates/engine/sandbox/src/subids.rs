@@ -74,9 +74,10 @@ fn map(program: &str, pid: u32, own: u32, (first, count): (u32, u32)) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Maps what a sandbox needs to itself.
+/// Maps ids to themselves: those of a directory service too, who may own the data's folder, or else what a sandbox needs.
 fn map_all(file: &str, pid: u32) -> bool {
-    fs::write(format!("/proc/{pid}/{file}"), format!("0 0 {}\n", MOST + 1)).is_ok()
+    let map = |count| fs::write(format!("/proc/{pid}/{file}"), format!("0 0 {count}\n")).is_ok();
+    map(i32::MAX.cast_unsigned()) || map(MOST + 1)
 }
 
 /// What is lost where this supervisor has other further ids than the first one of its directory: files of sandboxes belong to those.
@@ -90,7 +91,8 @@ pub fn changed(home: &Path) -> Option<Capability> {
     let now =
         now.map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
     let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-    let has_own = map.split_whitespace().eq(["0", "0", "65536"]);
+    let numbers: Vec<&str> = map.split_whitespace().collect();
+    let has_own = matches!(numbers[..], ["0", "0", count] if count != "1");
     let now = now.or(has_own.then(|| ALL.to_owned()));
     let file = home.join("ids");
     let Ok(before) = fs::read_to_string(&file) else {
@@ -191,11 +193,12 @@ pub fn inherited() -> [String; 2] {
         .map(|map| same(&fs::read_to_string(map).unwrap_or_default()))
 }
 
-/// Each range of a map, mapped to itself. One line for several ranges would be refused.
+/// Each range of a map, mapped to itself, as far as snapshots keep ids. One line for several ranges would be refused.
 fn same(map: &str) -> String {
     let ranges = map.lines().filter_map(|line| {
         let mut numbers = line.split_whitespace();
         let (first, count) = (numbers.next()?, numbers.nth(1)?);
+        let count = count.parse::<u32>().ok()?.min(MOST + 1);
         Some(format!("{first} {first} {count}\n"))
     });
     ranges.collect()

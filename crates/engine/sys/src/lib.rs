@@ -12,6 +12,7 @@ pub mod beneath;
 pub mod creds;
 pub mod filter;
 pub mod first;
+pub mod init;
 pub mod landlock;
 pub mod memory;
 pub mod mounts;

@@ -309,6 +309,29 @@ pub fn save_started(
     Ok((path, name, current))
 }
 
+/// The lock of the contexts file. Its time is that of the last start of a server, which may have had nothing new to write.
+fn lock_of(path: &Path) -> PathBuf {
+    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    path.with_extension("lock")
+}
+
+/// Notes that a server has written its context.
+pub fn mark_told(path: &Path) {
+    let lock = OpenOptions::new().write(true).open(lock_of(path));
+    let _then_commands_wait = lock.and_then(|lock| lock.set_modified(std::time::SystemTime::now()));
+}
+
+/// Whether one has done so within this time.
+pub(crate) fn was_told_within(time: std::time::Duration) -> bool {
+    let told = || {
+        std::fs::metadata(lock_of(&path().ok()?))
+            .ok()?
+            .modified()
+            .ok()
+    };
+    told().is_none_or(|at| at.elapsed().unwrap_or_default() <= time)
+}
+
 /// Whether something listens at an address of loopback.
 pub(crate) fn answers_here(api: &str) -> bool {
     let patience = std::time::Duration::from_millis(300);
@@ -387,7 +410,7 @@ pub fn change(
     let path = &std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = path.parent().unwrap_or(Path::new("."));
     dirs::make_private(dir).map_err(io)?;
-    let lock = path.with_extension("lock");
+    let lock = lock_of(path);
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     let lock = match options.clone().create_new(true).open(&lock) {

@@ -159,7 +159,8 @@ fn parent() -> Option<u32> {
     let mut parent = std::os::unix::process::parent_id();
     while parent != 0 {
         let name = std::fs::read_to_string(format!("/proc/{parent}/comm")).ok()?;
-        if !WAIT.contains(&name.trim_end()) {
+        let is_in_front = parent == 1 && name.trim_end() == "prismctl";
+        if !WAIT.contains(&name.trim_end()) && !is_in_front {
             return Some(parent);
         }
         let status = std::fs::read_to_string(format!("/proc/{parent}/status")).ok()?;

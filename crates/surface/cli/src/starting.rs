@@ -27,9 +27,13 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
     loop {
         let target = globals.target()?;
         let is_awaited = match &target {
-            None => is_there(),
+            None => youngest().is_some(),
             // As after `docker restart`. Elsewhere systemd waits for the start, and processes may be too many to look at each time.
-            Some(known) => prism_sandbox::in_container() && is_there() && is_silent(&known.api),
+            Some(known) => {
+                prism_sandbox::in_container()
+                    && context::on_loopback(&known.api).is_some()
+                    && youngest().is_some_and(|age| !context::was_told_within(age))
+            }
         };
         if !is_awaited || began.elapsed() > LONGEST {
             // It may have told just before it was looked for.
@@ -39,44 +43,35 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
     }
 }
 
-fn is_silent(api: &str) -> bool {
-    context::on_loopback(api).is_some() && !context::answers_here(api)
-}
-
-fn is_there() -> bool {
-    let uptime = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
-    let Some(now) = uptime.split(' ').next().and_then(|n| n.parse().ok()) else {
-        return false;
-    };
+/// The age of the server that began last, if that was a moment ago.
+fn youngest() -> Option<Duration> {
+    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
+    let now = uptime.split(' ').next()?.parse().ok()?;
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
-        .into_iter()
-        .any(|entry| is_young(&entry.path(), now))
+        .filter_map(|entry| young(&entry.path(), now))
+        .min()
 }
 
-/// Whether a process is a server of this account that began a moment before `now`, in seconds since the start of the machine.
-fn is_young(process: &Path, now: f64) -> bool {
+/// The age of a process that is a server of this account and began a moment before `now`, in seconds since the start of the machine.
+fn young(process: &Path, now: f64) -> Option<Duration> {
     let own = rustix::process::geteuid().as_raw();
     if !process.metadata().is_ok_and(|meta| meta.uid() == own) {
-        return false;
+        return None;
     }
     let stat = std::fs::read_to_string(process.join("stat")).unwrap_or_default();
-    let Some((name, rest)) = stat.rsplit_once(')') else {
-        return false;
-    };
+    let (name, rest) = stat.rsplit_once(')')?;
     // The twenty-second field, of which the first two are before the bracket.
     let began = rest.split_whitespace().nth(19);
-    let began = began.and_then(|ticks| ticks.parse::<f64>().ok());
+    let age = (now - began?.parse::<f64>().ok()? / TICKS).max(0.0);
     let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
     let is_worker = || {
         let variables = std::fs::read(process.join("environ")).unwrap_or_default();
         String::from_utf8_lossy(&line).contains("worker")
             || String::from_utf8_lossy(&variables).contains("PRISM_ROLE=worker")
     };
-    name.ends_with("(prismd")
-        && !is_worker()
-        && began.is_some_and(|at| now - at / TICKS < YOUNG)
-        && tells_us(process)
+    let is_server = name.ends_with("(prismd") && age < YOUNG && !is_worker() && tells_us(process);
+    is_server.then(|| Duration::from_secs_f64(age))
 }
 
 /// Whether it will write the contexts that are read here.

@@ -82,7 +82,11 @@ fn who_has_fallen_silent_is_named_and_not_waited_for() {
     running.signal(Signal::CONT);
     healthy(&server, "far");
     assert_eq!(missing("/api/v1/cluster"), json!([]));
-    let back = server.api().get(&format!("/api/v1/jobs/{job}/logs"));
+    // It may have been heard of by the connection that it is about to replace.
+    let back = until("its output to be within reach", || {
+        let answer = server.api().get(&format!("/api/v1/jobs/{job}/logs"));
+        (answer.status != 503).then_some(answer)
+    });
     assert_eq!(back.expect(200).text(), "this\n");
 }
 

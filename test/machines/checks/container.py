@@ -100,6 +100,16 @@ def config_map():
     same(run("prismctl run --local --file map -- find map -type f 2> /dev/null"), "map/a\n", "files")
 
 
+@check("a run that was killed is listed with what it had done", PLAIN)
+def killed_run():
+    own = "export XDG_STATE_HOME=$PWD/cut;"
+    run(f"{own} prismctl run --local --array 2 --cpu 100m -- 'sleep {{index}}00' > /dev/null 2>&1 & echo $! > pid")
+    until(lambda: '"completed":1' in run("find cut -name view.json -exec cat {} +", status=None), "its first task")
+    run("kill -9 $(cat pid)")
+    said = run(f"{own} prismctl job ls")
+    assert "1/2" in said, said
+
+
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)

@@ -52,10 +52,17 @@ fn standing(metrics: &RaftServerMetrics<Types>) -> Standing {
     let membership = metrics.membership_config.membership();
     // While one configuration goes over into the next, the votes of both count: who is in one of them only is no voter yet, or no more.
     let configurations = membership.get_joint_config();
+    // Nor is it one before the others have the new configuration: they could not elect without this leader.
+    let leading = metrics.state == ServerState::Leader;
+    let agreed = metrics
+        .committed_membership_config
+        .membership()
+        .get_joint_config();
+    let is_agreed = |number| !leading || agreed.iter().all(|c| c.contains(number));
     let servers = membership.nodes().map(|(number, node)| Server {
         number: *number,
         address: node.addr.clone(),
-        voter: configurations.iter().all(|c| c.contains(number)),
+        voter: configurations.iter().all(|c| c.contains(number)) && is_agreed(number),
     });
     let before = metrics.committed_membership_config.membership().nodes();
     let leaving = before.filter(|(number, _)| membership.get_node(number).is_none());
@@ -68,7 +75,7 @@ fn standing(metrics: &RaftServerMetrics<Types>) -> Standing {
     Standing {
         term: metrics.vote.leader_id.term,
         leader: metrics.current_leader,
-        leading: metrics.state == ServerState::Leader,
+        leading,
         servers: servers.collect(),
         leaving: leaving.collect(),
         settled: committed && configurations.len() == 1,

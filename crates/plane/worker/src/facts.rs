@@ -74,6 +74,12 @@ pub fn capacity(data_dir: &Path) -> Resources {
     }
 }
 
+/// The limits on memory and processors that somebody has set, and may change at any time. The machine's own memory is none: a
+/// hypervisor changes that all the time.
+pub(crate) fn limits() -> (Option<u64>, u32) {
+    (of_container().map(|(_, limit)| limit), milli_cpus())
+}
+
 fn cpus() -> u32 {
     std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX))
 }

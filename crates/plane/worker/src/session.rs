@@ -108,6 +108,8 @@ pub struct Worker {
     unclaimed: BTreeSet<prism_types::SandboxId>,
     /// Whether some of them were not named then.
     has_unknown: bool,
+    /// Those that the last greeting went by.
+    limits: (Option<u64>, u32),
     meter: Meter,
     pressure: bool,
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
@@ -209,6 +211,7 @@ impl Worker {
             unwanted: BTreeSet::new(),
             unclaimed: BTreeSet::new(),
             has_unknown: false,
+            limits: crate::facts::limits(),
             meter,
             pressure: false,
         };
@@ -329,7 +332,9 @@ impl Worker {
     }
 
     fn on_heartbeat(&mut self) {
-        if self.look_again.is_some_and(|at| at <= Instant::now()) {
+        let is_resized =
+            self.shared.config.capacity.is_none() && self.limits != crate::facts::limits();
+        if is_resized || self.look_again.is_some_and(|at| at <= Instant::now()) {
             self.greet_again();
         }
         let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);

@@ -36,7 +36,7 @@ pub fn name_them(
     if let (StopCause::Timeout, Some(limit)) = (report.cause, run.limits.timeout) {
         notes.push(format!("its time limit of {limit} passed"));
     }
-    notes.extend(shared.iter().flat_map(|s| s.told(run.hits, report)));
+    notes.extend(SharedLimits::told(run.hits, report));
     if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;

@@ -40,14 +40,15 @@ impl SharedLimits {
     }
 
     /// What a report says of them.
-    pub fn told(&self, hits: Hits, report: &RunReport) -> Vec<String> {
+    pub fn told(hits: Hits, report: &RunReport) -> Vec<String> {
         let mut notes = Vec::new();
         let whose = match crate::in_container() {
             true => "this container",
             false => "this account or service",
         };
         if hits.killed {
-            let memory = match self.memory.limit {
+            // As it is now: a container's can be changed.
+            let memory = match SharedLimit::memory().limit {
                 Some(limit) => format!("the {} of memory of {whose}", size(limit)),
                 None => "the machine's memory".to_owned(),
             };
@@ -59,7 +60,10 @@ impl SharedLimits {
             });
         }
         let failed = report.exit != ExitStatus::Code(0);
-        if let Some(limit) = self.processes.limit.filter(|_| hits.refused && failed) {
+        if hits.refused
+            && failed
+            && let Some(limit) = SharedLimit::processes().limit
+        {
             notes.push(format!(
                 "the limit of {limit} processes and threads of {whose} was hit"
             ));

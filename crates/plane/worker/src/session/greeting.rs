@@ -119,6 +119,7 @@ impl Worker {
         tasks: Vec<(TaskRef, Holding)>,
         sandboxes: Vec<(prism_types::SandboxId, SandboxStatus)>,
     ) -> Hello {
+        self.limits = facts::limits();
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
         let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);

@@ -16,7 +16,7 @@ use crate::unsent::{NO_FILE, ends_path};
 pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
-        out.note("a task has no other owners for files, as this account has one id on this machine: unpack with tar --no-same-owner, or do what `prismctl doctor` says of users");
+        out.note("a task has no other owners for files, as this account has one id on this machine: write tar --no-same-owner, cp --no-preserve=ownership or rsync --no-o --no-g, or do what `prismctl doctor` says of users");
     }
     if said(&["Permission denied"])
         && let Some((path, id)) = of_a_stranger(spec)

@@ -54,6 +54,7 @@ pub const NO_OWNERS: &[&str] = &[
     "Cannot change ownership to uid",
     "changing ownership of",
     "lchown",
+    "failed to preserve ownership",
 ];
 
 /// What programs say of a variable that is not there.

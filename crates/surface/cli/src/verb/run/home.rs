@@ -96,7 +96,10 @@ impl Home {
 
     /// Keeps that. Without it the job is not in lists.
     pub fn keep_view(&self, view: &Value) {
-        let _ = std::fs::write(self.dir.join("view.json"), view.to_string());
+        let part = self.dir.join("view.part");
+        let written = std::fs::write(&part, view.to_string());
+        let _the_old_one_stays =
+            written.and_then(|()| std::fs::rename(part, self.dir.join("view.json")));
     }
 
     /// How its earlier jobs ended: the same content may be run again and again.

@@ -231,6 +231,21 @@ pub async fn keep(home: &Home, server: &Server) {
     }
 }
 
+/// The same again and again, for lists after this process was killed. Never ends.
+pub async fn keep_current(home: &Home, server: &Server) {
+    let mut took = std::time::Duration::ZERO;
+    loop {
+        tokio::time::sleep(std::time::Duration::from_secs(1).max(took * 50)).await;
+        let began = std::time::Instant::now();
+        if let Some((id, _)) = home.job()
+            && let Some(view) = view(server, &id).await
+        {
+            home.keep_view(&view);
+        }
+        took = began.elapsed();
+    }
+}
+
 /// A job as lists have it; a sweep with its best beam.
 async fn view(server: &Server, id: &str) -> Option<Value> {
     let mut view = server.ask(Ask::new(Op::JobGet).at(id)).await.ok()?;

@@ -275,6 +275,7 @@ async fn here(
         let had_all = tokio::select! {
             over = drive.until_over(&id) => over,
             () = home.tell_when_full(out) => Ok(true),
+            () = look::keep_current(home, &server) => Ok(true),
         };
         look::keep(home, &server).await;
         let had_all = had_all?;

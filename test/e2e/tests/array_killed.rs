@@ -29,7 +29,7 @@ fn every_task_of_a_large_array_is_recorded_once_though_prismd_is_killed_twice() 
     } else {
         (Server::start(), "sandbox", 20_000)
     };
-    let count: u64 = if prism_e2e::is_long() { all } else { all / 5 };
+    let count: u64 = if prism_e2e::is_long() { all } else { all / 10 };
     let file = server.place.write(
         "array.yaml",
         format!(

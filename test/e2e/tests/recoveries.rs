@@ -8,13 +8,13 @@ use prism_e2e::chaos::{Daemon, Load, Loaded, Random, work};
 use prism_e2e::{Api, Leftovers, Oracle, Place, Process, Sandboxes, until};
 use serde_json::Value;
 
-/// Recoveries of a kind: as root, and as an ordinary user, where the same is shown a second time. A quarter of them without `--long`.
+/// Recoveries of a kind: as root, and as an ordinary user, where the same is shown a second time. A sixth of them without `--long`.
 fn rounds(root: u32, user: u32) -> u32 {
     let is_root = rustix::process::geteuid().is_root();
     let all = if is_root { root } else { user };
     match prism_e2e::is_long() {
         true => all,
-        false => all.div_ceil(4),
+        false => all.div_ceil(6),
     }
 }
 

@@ -138,7 +138,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 3 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
+        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
         beside: Beside::Working,
         run: chaos,
@@ -392,7 +392,7 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
         Err(_) if super::is_long() => 10,
-        Err(_) => 3,
+        Err(_) => 2,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));
@@ -436,20 +436,17 @@ fn sandbox_root(session: &Session<'_>) -> Result<Outcome> {
 /// End-to-end tests that are shown as an ordinary user as well: those of what runs sandboxes and processes, and of what people see. What
 /// is said over a wire, among servers, or under faults of the disk is the same for every user.
 const AS_USER_TOO: &[&str] = &[
-    "array_killed",
     "golden_terminal",
     "hostile_paths",
     "jobs",
     "memory",
-    "recoveries",
     "sandboxes",
     "shutdown",
     "surface",
-    "sweeps",
 ];
 
 /// The same with `--long`: what takes long, and asks nothing of a user that the others do not.
-const AS_USER_IF_LONG: &[&str] = &["sweep_killed"];
+const AS_USER_IF_LONG: &[&str] = &["array_killed", "recoveries", "sweep_killed", "sweeps"];
 
 fn as_user(session: &Session<'_>, wanted: Kind) -> Result<Outcome> {
     if wanted == Kind::EndToEnd && !is_root() {

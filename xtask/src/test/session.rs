@@ -186,7 +186,7 @@ impl<'a> Session<'a> {
             .arg("--quiet")
             .env("PRISM_TEST_ROOT_ONLY", "1")
             .env_remove("CARGO");
-        if program.target == "operations" {
+        if ["operations", "vault"].contains(&program.target.as_str()) {
             // They wait for leases and elections nearly all of the time.
             command.arg("--test-threads=4");
         }

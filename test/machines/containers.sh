@@ -109,9 +109,17 @@ server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
 verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'
 docker restart "$server" > /dev/null
 verdict "so does a command after a restart" docker exec "$server" prismctl info
-docker update --memory 700m --memory-swap 700m "$server" > /dev/null
-verdict "a server offers what its container is lowered to" timeout 60 sh -c "
-    until docker exec $server prismctl node ls -o json | grep -q 630Mi; do sleep 0.5; done"
+verdict "a server offers what its container is lowered to, and ends what does not fit" timeout 60 sh -ec "
+    docker exec $server prismctl job submit --isolation none --memory 1Gi -- sleep 602
+    until docker exec $server pgrep -fx 'sleep 602'; do sleep 0.2; done
+    docker update --memory 700m --memory-swap 700m $server
+    while docker exec $server pgrep -fx 'sleep 602'; do sleep 0.2; done
+    docker exec $server prismctl node ls -o json | grep 630Mi"
+for isolation in sandbox none; do
+    verdict "a task that fills the data's disk fails and makes room ($isolation)" docker run --rm --network none --security-opt seccomp=unconfined \
+        --tmpfs /var/lib/prism:size=300m,exec prism-checks:image timeout 60 sh -c "
+        prismctl run --isolation $isolation -- 'head -c 1G /dev/zero > all' 2>&1 | grep 'No space left' && prismctl run -- true"
+done
 follows() {
     client=$(docker run -d --network "container:$server" -e PRISM_API=https://127.0.0.1:8008 -e "PRISM_TOKEN=$(docker exec "$server" cat /var/lib/prism/server/token)" \
         -e "PRISM_PIN=$(docker exec "$server" sed -n 's/^pin = "\(.*\)"/\1/p' /root/.config/prism/contexts.toml)" prism-checks:image events --follow)

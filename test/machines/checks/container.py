@@ -110,6 +110,11 @@ def killed_run():
     assert "1/2" in said, said
 
 
+@check("a plain task finds /work where runs are kept under a name with a blank", PLAIN)
+def blank():
+    run("mkdir made; XDG_STATE_HOME=\"$PWD/My Project\" prismctl run --local --volume made -- 'echo 1 > /work/made/r'; test -s made/r")
+
+
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)

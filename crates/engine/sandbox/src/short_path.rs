@@ -1,4 +1,5 @@
-//! A short name for a plain run's directory. Programs make sockets among their temporary files, whose whole path may have 107 bytes.
+//! A short name for a plain run's directory. Programs make sockets among their temporary files, whose whole path may have 107 bytes;
+//! and it is written into lines of shell, where a blank would split it.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,9 +26,15 @@ pub fn make(dir: &Path, logs: &Path) -> PathBuf {
             || link.symlink_metadata().is_ok_and(|meta| meta.uid() == own)
                 && link.read_link().is_ok_and(|to| to == dir)
     };
-    let is_long = dir.as_os_str().len() > SHORT;
-    let link = is_long.then(|| links(logs).into_iter().find(leads_there));
+    let needs_one = dir.as_os_str().len() > SHORT || !is_one_word(dir);
+    let link = needs_one.then(|| links(logs).into_iter().find(leads_there));
     link.flatten().unwrap_or_else(|| dir.to_owned())
+}
+
+/// Whether a shell takes it as it stands.
+pub fn is_one_word(path: &Path) -> bool {
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-+@%".contains(c);
+    path.to_str().is_some_and(|text| text.chars().all(is_plain))
 }
 
 /// The run is over.

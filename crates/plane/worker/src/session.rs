@@ -108,7 +108,7 @@ pub struct Worker {
     unclaimed: BTreeSet<prism_types::SandboxId>,
     /// Whether some of them were not named then.
     has_unknown: bool,
-    /// Those that the last greeting went by.
+    /// Those that held as this session began.
     limits: (Option<u64>, u32),
     meter: Meter,
     pressure: bool,
@@ -305,7 +305,11 @@ impl Worker {
                         permit.send(self.reports.take());
                     }
                     () = until(due), if due.is_some() => {}
-                    _ = heartbeat.tick() => self.on_heartbeat(),
+                    _ = heartbeat.tick() => {
+                        // As a session begins it is settled what does not fit any more.
+                        if self.is_resized() { break; }
+                        self.on_heartbeat();
+                    }
                     () = shared.images_changed.notified() => {
                         self.greet_again();
                     }
@@ -331,10 +335,12 @@ impl Worker {
             .expect("no holder of this lock panics")
     }
 
+    fn is_resized(&self) -> bool {
+        self.shared.config.capacity.is_none() && self.limits != crate::facts::limits()
+    }
+
     fn on_heartbeat(&mut self) {
-        let is_resized =
-            self.shared.config.capacity.is_none() && self.limits != crate::facts::limits();
-        if is_resized || self.look_again.is_some_and(|at| at <= Instant::now()) {
+        if self.look_again.is_some_and(|at| at <= Instant::now()) {
             self.greet_again();
         }
         let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);

@@ -67,8 +67,10 @@ fn young(process: &Path, now: f64) -> Option<Duration> {
     let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
     let is_worker = || {
         let variables = std::fs::read(process.join("environ")).unwrap_or_default();
-        String::from_utf8_lossy(&line).contains("worker")
-            || String::from_utf8_lossy(&variables).contains("PRISM_ROLE=worker")
+        let has = |all: &[u8], words: &str| String::from_utf8_lossy(all).contains(words);
+        has(&line, "--role=worker\0")
+            || has(&line, "--role\0worker\0")
+            || has(&variables, "PRISM_ROLE=worker\0")
     };
     let is_server = name.ends_with("(prismd") && age < YOUNG && !is_worker() && tells_us(process);
     is_server.then(|| Duration::from_secs_f64(age))

@@ -8,7 +8,8 @@ use std::path::Path;
 use prism_runtime::{Launch, Program, Volume};
 
 use super::{Named, Step, program};
-use crate::work_paths::{is_in, is_in_machines_work, moved};
+use crate::short_path;
+use crate::work_paths::{is_in, is_in_machines_work, moved, work_paths};
 
 /// Makes it beneath `scratch`, fills it and enters it. Answers the program as it is there: where it was told of `/work`, it is told of this.
 pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program> {
@@ -35,7 +36,12 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
         }
     }
     // The link is to the folder above: `cp -r` and `tar` would take one at the end of a path for all that there is.
-    let temporary = crate::short_path::make(scratch, &launch.logs).join("tmp");
+    let short = short_path::make(scratch, &launch.logs);
+    let temporary = short.join("tmp");
+    let work = match short_path::is_one_word(&work) {
+        true => work,
+        false => short.join("work"),
+    };
     let text = |path: &Path| path.to_str().map(str::to_owned);
     let (work, temporary) = text(&work)
         .zip(text(&temporary))
@@ -50,6 +56,12 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
         told.1 = moved(&told.1, &work, |_| true);
     }
     program.cwd = moved(&program.cwd, &work, |_| true);
+    let names_it = |told: &String| work_paths(told).any(|(_, name)| is_ours(name));
+    if !short_path::is_one_word(Path::new(&work)) && program.argv.iter().any(names_it) {
+        return Err(format!(
+            "its command names /work, which is {work:?} here, and no link with a plain name can be made in /tmp: write relative paths"
+        ));
+    }
     let values = program.env.iter_mut().map(|(_, value)| value);
     for told in values.chain(&mut program.argv) {
         *told = moved(told, &work, is_ours);

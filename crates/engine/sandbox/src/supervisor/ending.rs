@@ -113,6 +113,9 @@ impl Supervisor {
         let mut observed = run.observed();
         observed.pid = 0;
         observed.exited = Some(report);
+        if unsaved.iter().any(|stream| !stream.waits_for_reader()) {
+            super::unsaved::make_room(&run);
+        }
         let (id, sandbox) = (run.id, run.kind == Kind::Sandbox);
         self.tell_of(observed, unsaved);
         if sandbox {

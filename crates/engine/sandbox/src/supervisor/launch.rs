@@ -203,6 +203,9 @@ impl Supervisor {
         }
         run.slot = Some(slot);
         run.account = Account::of(launch);
+        if let prism_runtime::Scratch::Disk { dir, .. } = &launch.scratch {
+            run.scratch = Some(dir.clone());
+        }
         run.apart = apart;
         if launch.lanes > 0 && run.kind == Kind::Task {
             self.in_lanes.push(index);
@@ -523,6 +526,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         inner_cpu_us: 0,
         inner_peak: 0,
         account: None,
+        scratch: None,
         crowding: Crowding::default(),
         cut: [None, None],
         trouble: None,

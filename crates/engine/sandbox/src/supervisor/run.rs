@@ -105,6 +105,8 @@ pub struct Run {
     pub inner_peak: u64,
     /// What it wrote to disk, if that is limited.
     pub account: Option<Account>,
+    /// Where it writes, if that is on a disk.
+    pub scratch: Option<PathBuf>,
     /// Whether it keeps its neighbours from the processors.
     pub crowding: Crowding,
     /// What is to be told of output that was not kept.

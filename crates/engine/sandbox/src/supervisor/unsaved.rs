@@ -3,10 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use prism_runtime::Observed;
+use prism_runtime::{Observed, Volume};
+use prism_sys::beneath::remove_tree;
 use rustix::event::epoll::EventFlags;
 
 use super::output::Segments;
+use super::run::{Kind, Run};
 use super::state::Supervisor;
 
 /// How often it is tried again: when the disk is full, and when a reader is behind.
@@ -49,6 +51,22 @@ impl Unsaved {
             exited: None,
             ..run.clone()
         })
+    }
+}
+
+/// Removes the files of a task that is over. They go once its end is told, and may be what fills the disk.
+pub(super) fn make_room(run: &Run) {
+    let Some(dir) = &run.scratch else { return };
+    let own: &[&str] = match run.kind {
+        Kind::Task => &["upper"],
+        // What it has put in the place of a volume is yet to be copied.
+        Kind::Plain if dir.join(Volume::LINKS).exists() => &["tmp"],
+        Kind::Plain => &["tmp", "work"],
+        _ => &[],
+    };
+    for name in own {
+        let _then_it_waits =
+            std::fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
     }
 }
 

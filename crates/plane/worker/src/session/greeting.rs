@@ -29,6 +29,7 @@ impl Worker {
     /// When the runtime does not say what runs. Without that nothing may be said: the control plane would give it all to others.
     pub(super) fn opening(&mut self, resumes: bool) -> Result<ToControl, RuntimeError> {
         self.told = None;
+        self.limits = facts::limits();
         let mut hello = self.hello()?;
         if !resumes {
             return Ok(ToControl::Hello(Box::new(hello)));
@@ -119,7 +120,6 @@ impl Worker {
         tasks: Vec<(TaskRef, Holding)>,
         sandboxes: Vec<(prism_types::SandboxId, SandboxStatus)>,
     ) -> Hello {
-        self.limits = facts::limits();
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
         let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);

@@ -102,8 +102,8 @@ hardened() {
 hardened > /dev/null 2>&1
 verdict "root that has lost its powers over ids is told which, and what of before it cannot read" \
     grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
-chown -R 0 "$run/hardened"
-verdict "data that has lost its owners is told of" grep 'without its owners' <(hardened 2> /dev/null)
+mv "$run/hardened" "$run/before" && cp -R --preserve=mode "$run/before" "$run/hardened"
+verdict "a copy of the data that has lost owners and attributes is told of" grep 'without its owners.*without its attributes' <(hardened 2> /dev/null)
 
 server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
 verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'
@@ -122,7 +122,7 @@ for isolation in sandbox none; do
 done
 follows() {
     client=$(docker run -d --network "container:$server" -e PRISM_API=https://127.0.0.1:8008 -e "PRISM_TOKEN=$(docker exec "$server" cat /var/lib/prism/server/token)" \
-        -e "PRISM_PIN=$(docker exec "$server" sed -n 's/^pin = "\(.*\)"/\1/p' /root/.config/prism/contexts.toml)" prism-checks:image events --follow)
+        -e "PRISM_PIN=$(docker exec "$server" sh -c 'grep ^pin ~/.config/prism/contexts.toml' | cut -d '"' -f 2)" prism-checks:image events --follow)
     timeout 60 sh -c "until docker logs $client | grep -q job; do sleep 0.2; done"
     docker stop "$client" > /dev/null
     docker inspect --format '{{.State.ExitCode}}' "$client" | grep -x 143 && docker rm -v "$client"

@@ -18,6 +18,7 @@ mod channel;
 mod child;
 mod client;
 mod container;
+mod copied;
 mod etc;
 mod file_ops;
 mod hints;

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::{self, PipeWriter, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -109,30 +108,6 @@ pub fn changed(home: &Path) -> Option<Capability> {
         found: "this account's further ids are not those of before".into(),
         lost: format!(
             "files of other users than root in earlier sandboxes and snapshots can be neither read nor removed: {mend}, or if none is needed, remove {}",
-            file.display()
-        ),
-        required: false,
-    })
-}
-
-/// What is lost where this directory was copied by somebody who may not keep owners. A file of a further id stands for them all.
-pub fn owners_lost(home: &Path) -> Option<Capability> {
-    let file = home.join("owners");
-    let Ok(found) = fs::metadata(&file) else {
-        let made = fs::write(&file, "")
-            .and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(0o644)))
-            .and_then(|()| std::os::unix::fs::chown(&file, Some(1), None));
-        if made.is_err() {
-            let _it_would_mislead = fs::remove_file(&file);
-        }
-        return None;
-    };
-    (found.uid() == 0).then(|| Capability {
-        name: "same-owners".into(),
-        works: false,
-        found: "the data was copied or handed over without its owners".into(),
-        lost: format!(
-            "in earlier sandboxes the files of other users are root's now, or missing: copy the data again as root (sudo cp -a), or if none is needed, remove {}",
             file.display()
         ),
         required: false,

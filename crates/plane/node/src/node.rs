@@ -366,6 +366,10 @@ pub(crate) fn open_worker(
         }
         ProcessRuntime::retire_idle(&data.join("supervisor"));
         let runtime = ProcessRuntime::open(settings)?;
+        let changed = runtime.capabilities().into_iter();
+        for found in changed.filter(|found| found.name.starts_with("same-")) {
+            tracing::warn!("{}; {}", found.found, found.lost);
+        }
         opened = Some(runtime.clone());
         let runtime: Arc<dyn Runtime> = runtime;
         files.attach(runtime.clone());

@@ -68,7 +68,11 @@ impl Supervisor {
         }
         if works && self.user.is_some() {
             all.extend(subids::changed(&self.home.dir));
-            all.extend(subids::owners_lost(&self.home.dir));
+            all.extend(crate::copied::owners_lost(&self.home.dir));
+        }
+        if works {
+            let is_root = self.user.is_none();
+            all.extend(crate::copied::attributes_lost(&self.home.dir, is_root));
         }
         if works && self.template.shares_proc {
             all.push(shared_proc());

@@ -1,0 +1,59 @@
+//! What a copy of the data has lost of sandboxes' files. For each kind of loss one file in the supervisor's directory stands for them all.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use prism_runtime::Capability;
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+
+/// Owners, which only root may keep.
+pub fn owners_lost(home: &Path) -> Option<Capability> {
+    let file = home.join("owners");
+    let found = witness(&file, || std::os::unix::fs::chown(&file, Some(1), None))?;
+    let what = "in earlier sandboxes the files of other users are root's now, or missing";
+    (found.uid() == 0).then(|| lost("owners", what, &file))
+}
+
+/// Extended attributes, by which an overlay knows a directory that was removed and made anew. Root's are of another class.
+pub fn attributes_lost(home: &Path, is_root: bool) -> Option<Capability> {
+    let class = if is_root { "trusted" } else { "user" };
+    let file = home.join(format!("{class}-attributes"));
+    let name = format!("{class}.prism");
+    witness(&file, || {
+        Ok(setxattr(&file, &name, b"1", XattrFlags::empty())?)
+    })?;
+    let what =
+        "in earlier sandboxes, what was removed with a folder of their image may be there again";
+    getxattr(&file, &name, &mut [0; 1])
+        .is_err()
+        .then(|| lost("attributes", what, &file))
+}
+
+/// The file, if it is there from before. Else it is made and marked, where that can be done.
+fn witness(file: &Path, mark: impl FnOnce() -> io::Result<()>) -> Option<fs::Metadata> {
+    let found = fs::metadata(file).ok();
+    if found.is_none() {
+        let made = fs::write(file, "")
+            .and_then(|()| fs::set_permissions(file, fs::Permissions::from_mode(0o644)))
+            .and_then(|()| mark());
+        if made.is_err() {
+            let _it_would_mislead = fs::remove_file(file);
+        }
+    }
+    found
+}
+
+fn lost(kind: &str, what: &str, file: &Path) -> Capability {
+    Capability {
+        name: format!("same-{kind}"),
+        works: false,
+        found: format!("the data was copied or handed over without its {kind}"),
+        lost: format!(
+            "{what}: copy the data again as root (cp -a, or rsync -aHX), or if none is needed, remove {}",
+            file.display()
+        ),
+        required: false,
+    }
+}

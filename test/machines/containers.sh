@@ -80,6 +80,8 @@ verdict "the image runs as any account" says 'is ready' -u 10001 -e PRISM_ALLOW_
 verdict "behind an init, work ends with the container" says 'ends with this container' --init prism-checks:image
 install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
 verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
+install -d -m 777 "$run/opened" "$run/opened/server" "$run/opened/server/supervisor"
+verdict "so it is when it was opened to all" says 'chown -R 1000' -u 1000 -v "$run/opened:/var/lib/prism" prism-checks:image
 verdict "verbs of prismctl run after the image's name" docker run --rm --network none prism-checks:image server bootstrap-token
 verdict "so they do after its flags" docker run --rm --network none prism-checks:image --timeout 5s -v -ojson run -- true
 verdict "accounts of the image each have their runs" docker run --rm --network none prism-checks:image sh -ec '

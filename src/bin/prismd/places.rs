@@ -53,7 +53,9 @@ pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
             data.display()
         );
         ("it is read-only to this service", next)
-    } else if code == Fault::DataDir.as_code() {
+    } else if code == Fault::DataDir.as_code()
+        || code != Fault::DataInUse.as_code() && dirs::supervisor_of_another(data).is_some()
+    {
         let whose = dirs::of_another(data)?;
         let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
         ("permission denied", next)

@@ -65,6 +65,8 @@ def work_directory():
 def project_at_work():
     run("mkdir -p /work/out")
     said = run("prismctl run --local -- 'echo 1 > /work/new; cd /work; rm -rf out; ls /work/out'")
+    run("cd /work; PYTHONPATH=. prismctl run --local -- python3 -c 'import out'")
+    assert "at /work/work" in run("prismctl run --local --volume /work -- true")
     same(run("ls /work; rm -r /work"), "out\n", "the project")
     assert "/work/out is this machine's" in said and "/work/new is each task's own" in said, said
 

@@ -101,12 +101,12 @@ impl std::fmt::Display for NodeError {
             Self::Files(e) => write!(f, "{e}"),
             Self::Listen(address, e) => write!(
                 f,
-                "cannot listen on {address}: {e}; nothing was started; choose another address with --api, or `api` in the settings"
+                "cannot listen on {address}: {e}; nothing was started; choose another address with --api"
             ),
             Self::Refused(e) => write!(f, "{e}"),
             Self::Serf(address, e) => write!(
                 f,
-                "cannot listen for members on {address}: {e}; nothing was started; choose another address with --serf, or `serf` in the settings"
+                "cannot listen for members on {address}: {e}; nothing was started; choose another address with --serf"
             ),
             Self::Member(e) => write!(f, "{e}"),
             Self::Foreign(what) => write!(f, "{what}; nothing was started"),

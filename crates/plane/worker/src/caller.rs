@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use prism_spec::TASK_PATH;
+use prism_spec::{TASK_DIR, TASK_PATH};
 
 /// Variables that say who this is, where programs and libraries are, which GPUs are theirs, and how the network is reached.
 const PASSED_ON: &[&str] = &[
@@ -83,7 +83,15 @@ fn from_anywhere(name: &str, value: String) -> String {
         let whole = std::path::absolute(part).ok().filter(|_| is_relative);
         whole.map_or(part.to_owned(), |path| path.display().to_string())
     });
-    whole.collect::<Vec<_>>().join(":")
+    whole.map(of_machine).collect::<Vec<_>>().join(":")
+}
+
+/// A path in the machine's own `/work`, spelt so that it is not taken for one in the task's directory.
+fn of_machine(path: String) -> String {
+    match Path::new(&path).starts_with(TASK_DIR) {
+        true => format!("/{path}"),
+        false => path,
+    }
 }
 
 /// A task's variables with those of this process.

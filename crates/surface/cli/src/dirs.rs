@@ -185,6 +185,7 @@ pub fn of_another(dir: &Path) -> Option<String> {
     let mut within = entries(dir).flat_map(|path| entries(&path).chain([path]));
     let (path, uid) = match owner(nearest)? {
         uid if uid != own && closed(nearest) => (nearest.to_owned(), uid),
+        _ if let Some(found) = supervisor_of_another(dir) => found,
         _ => (
             within.find(|path| owner(path) == Some(0) && closed(path))?,
             0,
@@ -196,6 +197,14 @@ pub fn of_another(dir: &Path) -> Option<String> {
         rustix::process::getegid().as_raw(),
         nearest.display()
     ))
+}
+
+/// The directory of the supervisor of this data and its owner, if that is another account. It has to be one's own, whatever its mode.
+pub fn supervisor_of_another(data: &Path) -> Option<(PathBuf, u32)> {
+    let own = rustix::process::geteuid().as_raw();
+    let dir = data.join("supervisor");
+    let uid = std::fs::metadata(&dir).ok()?.uid();
+    (own != 0 && uid != own).then_some((dir, uid))
 }
 
 /// A directory of this account among the temporary ones, unless another has taken its name.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_node::{EmbedConfig, Embedded, PlainInstead};
-use prism_spec::{IsolationSpec, Submission};
+use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
 
 use super::home::Home;
@@ -58,6 +58,12 @@ pub async fn start(
         });
     };
     let job = &submission.spec;
+    if let Some(volume) = job.volumes.iter().find(|volume| volume.path == TASK_DIR) {
+        out.note(&format!(
+            "tasks see this machine's {TASK_DIR} at {}; what they write elsewhere in {TASK_DIR} is their own, and goes with them",
+            volume.at
+        ));
+    }
     let without = match embedded.plain {
         PlainInstead::All => Some("no sandbox can be made here"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(

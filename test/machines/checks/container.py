@@ -108,6 +108,8 @@ def killed_run():
     run(f"{own} prismctl run --local --array 2 --cpu 100m -- 'sleep {{index}}00' > /dev/null 2>&1 & echo $! > pid")
     until(lambda: '"completed":1' in run("find cut -name view.json -exec cat {} +", status=None), "its first task")
     run("kill -9 $(cat pid)")
+    # It holds the run's lock until its last thread is gone.
+    until(lambda: not run("ps -L -o stat= -p $(cat pid) | grep -v ^Z", status=None), "its end")
     said = run(f"{own} prismctl job ls")
     assert "1/2" in said, said
 

@@ -233,7 +233,7 @@ fn is_anothers(known: &Context, started: &Context) -> bool {
 }
 
 /// Lets a context that a server had before, under whatever name, lead to where it listens now.
-fn follow(known: &mut Context, started: &Context) {
+fn update_address(known: &mut Context, started: &Context) {
     let Some(before) = on_loopback(&known.api) else {
         return;
     };
@@ -267,7 +267,7 @@ pub fn save_started(
     change(&path, |all| {
         let is_own = |known: &Context| known.token == context.token;
         for known in all.contexts.values_mut().filter(|known| is_own(known)) {
-            follow(known, &context);
+            update_address(known, &context);
         }
         if given.is_none()
             && !all.contexts.get(&name).is_some_and(is_own)

@@ -27,12 +27,12 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
     loop {
         let target = globals.target()?;
         let is_awaited = match &target {
-            None => youngest().is_some(),
+            None => age_of_starting_server().is_some(),
             // As after `docker restart`. Elsewhere systemd waits for the start, and processes may be too many to look at each time.
             Some(known) => {
                 prism_sandbox::in_container()
                     && context::on_loopback(&known.api).is_some()
-                    && youngest().is_some_and(|age| !context::was_told_within(age))
+                    && age_of_starting_server().is_some_and(|age| !context::was_told_within(age))
             }
         };
         if !is_awaited || began.elapsed() > LONGEST {
@@ -44,17 +44,17 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
 }
 
 /// The age of the server that began last, if that was a moment ago.
-fn youngest() -> Option<Duration> {
+fn age_of_starting_server() -> Option<Duration> {
     let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
     let now = uptime.split(' ').next()?.parse().ok()?;
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
-        .filter_map(|entry| young(&entry.path(), now))
+        .filter_map(|entry| age_if_starting_server(&entry.path(), now))
         .min()
 }
 
 /// The age of a process that is a server of this account and began a moment before `now`, in seconds since the start of the machine.
-fn young(process: &Path, now: f64) -> Option<Duration> {
+fn age_if_starting_server(process: &Path, now: f64) -> Option<Duration> {
     let own = rustix::process::geteuid().as_raw();
     if !process.metadata().is_ok_and(|meta| meta.uid() == own) {
         return None;

@@ -231,7 +231,7 @@ pub async fn keep(home: &Home, server: &Server) {
     }
 }
 
-/// The same again and again, for lists after this process was killed. Never ends.
+/// Keeps the view current, for lists after this process was killed. Never ends.
 pub async fn keep_current(home: &Home, server: &Server) {
     let mut took = std::time::Duration::ZERO;
     loop {

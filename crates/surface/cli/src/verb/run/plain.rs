@@ -27,12 +27,12 @@ pub fn note_differences(submission: &Submission, out: &Out) {
         ));
     }
     if Path::new(TASK_DIR).exists() {
-        note_two_of_a_name(&submission.spec, out);
+        note_which_work_is_meant(&submission.spec, out);
     }
 }
 
 /// Which `/work` the command means, on a machine that has one.
-fn note_two_of_a_name(spec: &JobSpec, out: &Out) {
+fn note_which_work_is_meant(spec: &JobSpec, out: &Out) {
     let Some(command) = spec.command_of(0, JobId::new(0, 0), 1) else {
         return;
     };

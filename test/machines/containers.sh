@@ -77,6 +77,7 @@ DOCKER_BUILDKIT=0 docker build --quiet --network none --build-arg PROGRAMS=prism
 verdict "a variable counts above the image's settings" says 'ready: https://127.0.0.1:9000' -e PRISM_API=0.0.0.0:9000 prism-checks:image
 verdict "variables make the image a worker" says 'no token to join' -e PRISM_ROLE=worker -e PRISM_JOIN=127.0.0.1:4200 prism-checks:image
 verdict "the image runs as any account" says 'is ready' -u 10001 -e PRISM_ALLOW_PLAIN=1 prism-checks:image --name=any
+verdict "a script of one's own ends as the image's server" says 'ready: https://' prism-checks:image sh -c 'exec /usr/share/prism/container-entrypoint'
 verdict "behind an init, work ends with the container" says 'ends with this container' --init prism-checks:image
 install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
 verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
@@ -96,6 +97,16 @@ verdict "an image that lacks programs is not told of flags" docker run --rm --ne
     bash -c 'rm -r /tmp /usr/bin/sh; said=$(prismctl doctor); echo "$said"; [[ $said = *coreutils* && $said != *seccomp=* && $said != *module* ]]'
 verdict "a further capability takes no sandboxes away" \
     docker run --rm --network none --cap-add SYS_ADMIN --security-opt seccomp=unconfined prism-checks:image doctor
+
+elsewhere() {
+    set -- --rm --network none -v "$run/shared:/var/lib/prism"
+    first=$(docker run -d "$@" --hostname first prism-checks:image run --name far -- sleep 600)
+    said=$(docker run "$@" prism-checks:image timeout 60 sh -c '
+        until prismctl job ls | grep "far.*RUNNING"; do sleep 0.2; done; prismctl job get far' 2>&1)
+    docker kill "$first"
+    grep 'docker exec first' <<< "$said"
+}
+verdict "a run of another container is listed, and told where it is" elsewhere
 
 hardened() {
     set -- --rm --network none --security-opt seccomp=unconfined -v "$run/hardened:/var/lib/prism" "$@" prism-checks:image

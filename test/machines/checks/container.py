@@ -45,6 +45,19 @@ def packages():
     run(f"{own} prismctl run --local none.yaml")
 
 
+@check("a plain task gets the version that its caller has chosen", PLAIN)
+def version():
+    # As the shims of pyenv do it.
+    shim = 'until [ -e .python-version ] || [ "$PWD" = / ]; do cd ..; done; echo "is ${PYENV_VERSION:-$(cat .python-version || echo global)}"'
+    with open("shim.sh", "w", encoding="utf-8") as file:
+        file.write(shim)
+    task = f"prismctl run --local {os.getcwd()}/shim.sh"
+    run("mkdir -p project/deep other; echo 3.12 > project/.python-version")
+    assert "is 3.12" in run(f"cd project/deep; {task}")
+    assert "is 3.13" in run(f"cd project; PYENV_VERSION=3.13 {task}")
+    assert "is global" in run(f"cd other; {task}")
+
+
 @check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
 def relative():
     run("mkdir src; touch src/own.py; PYTHONPATH=src prismctl run --local -- python3 -c 'import own'")

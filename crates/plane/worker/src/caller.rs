@@ -27,6 +27,7 @@ const PASSED_ON: &[&str] = &[
     "GOPATH",
     "GOPROXY",
     "GOROOT",
+    "GOTOOLCHAIN",
     "HIP_VISIBLE_DEVICES",
     "HTTPS_PROXY",
     "HTTP_PROXY",
@@ -46,6 +47,7 @@ const PASSED_ON: &[&str] = &[
     "PYTHONPATH",
     "REQUESTS_CA_BUNDLE",
     "ROCR_VISIBLE_DEVICES",
+    "RUSTUP_TOOLCHAIN",
     "R_HOME",
     "R_LIBS",
     "R_LIBS_SITE",
@@ -63,10 +65,22 @@ const PASSED_ON: &[&str] = &[
 
 /// The same for what is looked for beneath the home unless said: a task has a home of its own.
 const IN_HOME: &[(&str, &str)] = &[
+    ("ASDF_DATA_DIR", ".asdf"),
+    ("MISE_CONFIG_DIR", ".config/mise"),
+    ("MISE_DATA_DIR", ".local/share/mise"),
+    ("MISE_STATE_DIR", ".local/state/mise"),
     ("PYENV_ROOT", ".pyenv"),
     ("PYTHONUSERBASE", ".local"),
     ("RUSTUP_HOME", ".rustup"),
+    ("VOLTA_HOME", ".volta"),
 ];
+
+/// Whether a variable tells a version manager what to run: `PYENV_VERSION`, `RBENV_VERSION`, `ASDF_NODEJS_VERSION`.
+fn chooses_version(name: &str) -> bool {
+    name.strip_suffix("_VERSION").is_some_and(|manager| {
+        manager.ends_with("ENV") || manager.starts_with("ASDF_") || manager.starts_with("MISE_")
+    })
+}
 
 /// A list of folders as it is meant from this process's directory: a task has another. Any other value stays.
 fn from_anywhere(name: &str, value: String) -> String {
@@ -105,7 +119,11 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
         let path = Path::new(&own("HOME")?).join(folder);
         path.is_dir().then(|| path.display().to_string())
     };
-    let said = PASSED_ON.iter().map(|name| (*name, own(name)));
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let versions: Vec<String> = names.filter(|name| chooses_version(name)).collect();
+    let said = PASSED_ON.iter().copied();
+    let said = said.chain(versions.iter().map(String::as_str));
+    let said = said.map(|name| (name, own(name)));
     let defaults = IN_HOME
         .iter()
         .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));

@@ -25,6 +25,7 @@ mod scratch;
 mod service;
 mod session;
 mod spread;
+mod version_files;
 
 pub use config::{Config, PlainInstead};
 pub use facts::{Meter, capacity, facts, lacking, memory};

@@ -158,6 +158,10 @@ impl Worker {
                 .and_then(|()| point!("worker.dirs.after_make"))
                 .map_err(|e| directory(&path, e))?;
         }
+        if config.passes_own_env {
+            crate::version_files::link_into(&config.data_dir)
+                .map_err(|e| directory(&config.data_dir, e))?;
+        }
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let sink: EventSink = Box::new(move |batch| {
             // Full: the runtime waits, and what runs waits with it only when its pipes are full too.

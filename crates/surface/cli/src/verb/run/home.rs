@@ -208,18 +208,20 @@ impl Home {
         // Whoever only looks whether it is locked has it for a moment.
         std::thread::sleep(Duration::from_millis(20));
         self.try_lock()?.ok_or_else(|| {
+            let job = self.job().map_or("NAME".to_owned(), |(_, name)| name);
+            if let Some(host) = self.offered_elsewhere() {
+                let text = format!(
+                    "this file is already running in another container or on another machine, {host}; nothing was started"
+                );
+                return Failure::failed(Fault::DataInUse, text).next(super::offer::look_there(&host, &job));
+            }
             // Without the number the message is only less helpful.
             let pid = std::fs::read_to_string(self.dir.join("lock")).unwrap_or_default();
             let pid = pid
                 .trim()
                 .parse::<u32>()
                 .map_or(String::new(), |p| format!(" (pid {p})"));
-            let place = match prism_sandbox::in_container() {
-                true => " here, or in another container with the same volume",
-                false => "",
-            };
-            let text = format!("this file is already running{pid}{place}; nothing was started");
-            let job = self.job().map_or("NAME".to_owned(), |(_, name)| name);
+            let text = format!("this file is already running{pid}; nothing was started");
             Failure::failed(Fault::DataInUse, text).next(format!(
                 "see how it goes with `prismctl job logs {job} --follow`, or end it with Ctrl-C where it runs"
             ))

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::embedded;
 use super::home::Home;
-use super::offer::Reading;
+use super::offer::{Reading, look_there};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::Out;
 use crate::server::Server;
@@ -67,6 +67,11 @@ pub async fn of_last(
     };
     let began = Instant::now();
     loop {
+        if let Some(host) = home.offered_elsewhere() {
+            let text = format!("{job} runs in another container or on another machine, {host}");
+            let failure = Failure::failed(Fault::DataInUse, text);
+            return Some(Err(failure.next(look_there(&host, job))));
+        }
         if let Some((server, _reading)) = of_others(&home, out) {
             return Some(tokio::select! {
                 done = work(&server) => done,
@@ -217,31 +222,30 @@ fn interrupted(home: &Home, job: &str) -> Failure {
 
 /// Keeps how the job of a run stands, for lists.
 pub async fn keep(home: &Home, server: &Server) {
-    if let Some((id, _)) = home.job()
-        && let Some(view) = view(server, &id).await
+    // It may have been extended.
+    if let Some(id) = keep_view(home, server).await
+        && let Some((words, _)) = home.sweep()
+        && let Ok(job) = server.client().jobs().get(&id).await
+        && let Some(Ok(spec)) = job.spec.map(serde_json::from_value)
     {
-        home.keep_view(&view);
-        // It may have been extended.
-        if let Some((words, _)) = home.sweep()
-            && let Ok(job) = server.client().jobs().get(&id).await
-            && let Some(Ok(spec)) = job.spec.map(serde_json::from_value)
-        {
-            home.note_sweep(&words, &spec);
-        }
+        home.note_sweep(&words, &spec);
     }
 }
 
-/// Keeps the view current, for lists after this process was killed. Never ends.
+/// Returns the id of the job whose view was kept.
+async fn keep_view(home: &Home, server: &Server) -> Option<String> {
+    let (id, _) = home.job()?;
+    home.keep_view(&view(server, &id).await?);
+    Some(id)
+}
+
+/// Keeps the view current, for lists in other containers and after this process was killed. Never ends.
 pub async fn keep_current(home: &Home, server: &Server) {
-    let mut took = std::time::Duration::ZERO;
+    let mut took = Duration::ZERO;
     loop {
-        tokio::time::sleep(std::time::Duration::from_secs(1).max(took * 50)).await;
-        let began = std::time::Instant::now();
-        if let Some((id, _)) = home.job()
-            && let Some(view) = view(server, &id).await
-        {
-            home.keep_view(&view);
-        }
+        tokio::time::sleep(Duration::from_secs(1).max(took * 50)).await;
+        let began = Instant::now();
+        keep_view(home, server).await;
         took = began.elapsed();
     }
 }
@@ -266,6 +270,10 @@ pub async fn all(out: &Out) -> Vec<Value> {
     for home in Home::all() {
         let Some((id, _)) = home.job() else { continue };
         views.extend(home.earlier_views());
+        if home.offered_elsewhere().is_some() {
+            views.extend(home.view());
+            continue;
+        }
         if let Some((server, _reading)) = of_others(&home, out) {
             views.extend(view(&server, &id).await);
             continue;

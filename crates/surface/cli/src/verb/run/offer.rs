@@ -31,6 +31,13 @@ fn private(path: &PathBuf) -> std::io::Result<File> {
     options.mode(0o600).open(path)
 }
 
+/// This process's loopback: which start of which machine, and which network namespace.
+fn network() -> String {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let namespace = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
+    format!("{}/{}", boot.trim(), namespace.display())
+}
+
 impl Home {
     /// Lets others look at the node of this run. Where that cannot be written, nobody else can look, and the run goes on.
     pub fn offer(&self, api: &str, token: &str) -> Offer {
@@ -38,6 +45,9 @@ impl Home {
             file: self.dir.join("api"),
             readers: self.dir.join("readers"),
         };
+        let system = rustix::system::uname();
+        let place = format!("{} {}", network(), system.nodename().to_string_lossy());
+        let _ = std::fs::write(self.dir.join("place"), place);
         // Under its name it is whole.
         let beside = self.dir.join("api.part");
         let _ = std::fs::remove_file(&beside);
@@ -56,12 +66,27 @@ impl Home {
         Some((api, token, Reading { _file: reading }))
     }
 
+    /// The host name of the other container or machine whose node is offered: its address means nothing here.
+    pub fn offered_elsewhere(&self) -> Option<String> {
+        self.address().filter(|_| self.is_locked())?;
+        let text = std::fs::read_to_string(self.dir.join("place")).ok()?;
+        let (theirs, host) = text.split_once(' ')?;
+        (theirs != network()).then(|| host.to_owned())
+    }
+
     /// Address and token that were written last.
     pub fn address(&self) -> Option<(String, String)> {
         let text = std::fs::read_to_string(self.dir.join("api")).ok()?;
         let (api, token) = text.trim_end().split_once(' ')?;
         Some((api.to_owned(), token.to_owned()))
     }
+}
+
+/// How to look at a run of another container or machine.
+pub fn look_there(host: &str, job: &str) -> String {
+    format!(
+        "look at it where it runs, such as with `docker exec {host} prismctl job logs {job} --follow`; once it is over it can be read here"
+    )
 }
 
 impl Offer {

@@ -24,6 +24,10 @@ pub struct Text {
     pub text: String,
 }
 
+fn cargo_program() -> std::ffi::OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
 impl Repo {
     /// Finds the root from where cargo says xtask's package is.
     pub fn find() -> Result<Self> {
@@ -37,7 +41,17 @@ impl Repo {
 
     /// `cargo`, to be run at the root.
     pub fn cargo(&self) -> Command {
-        let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        self.at_root(Command::new(cargo_program()))
+    }
+
+    /// The same, with the processor time that others leave.
+    pub fn cargo_in_spare_time(&self) -> Command {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19"]).arg(cargo_program());
+        self.at_root(command)
+    }
+
+    fn at_root(&self, mut command: Command) -> Command {
         command
             .current_dir(&self.root)
             .env("CARGO_TERM_COLOR", "never");

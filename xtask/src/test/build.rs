@@ -34,6 +34,8 @@ pub const ARGS: &[&str] = &[
     "--workspace",
     "--bins",
     "--tests",
+    // Here it only has to work; `cargo xtask bench` builds it to measure.
+    "--config=profile.release.package.prism-bench.opt-level=0",
     "--message-format=json-render-diagnostics",
 ];
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::build::TestProgram;
 use super::report::Outcome;
-use super::session::{As, Session, is_root};
+use super::session::{As, BUILD_LIMIT, Session, is_root};
 use super::{machines, readme};
 use crate::tidy;
 
@@ -19,149 +19,153 @@ pub struct Group {
     pub about: &'static str,
     /// Whether it runs what the build made.
     pub needs_build: bool,
-    /// What may run at the same time.
-    pub beside: Beside,
+    /// What it waits for, and what may run at the same time.
+    pub lane: Lane,
     /// Runs it.
     pub run: fn(&Session<'_>) -> Result<Outcome>,
 }
 
-/// What may run at the same time as a group.
+/// Groups of one lane run one after the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Beside {
-    /// Nothing: it is about time, memory or what a host has in all, or it uses every processor.
-    Nothing,
-    /// One that waits; it works most of the time.
-    Waiting,
-    /// One that works; it waits most of the time: for leases, elections and networks.
-    Working,
+pub enum Lane {
+    /// Before the others: it is about time, memory or what a host has in all, or it uses every processor.
+    Alone,
+    /// From the start, with the processor time that others leave.
+    Spare,
+    /// The first of three side by side, which wait most of the time: for leases, elections and networks.
+    First,
+    /// The second, and the longest; its last groups leave the processors to the machines.
+    Second,
+    /// The third.
+    Third,
 }
 
-/// All groups, in the order in which they run; those that have nothing beside them come first.
+/// All groups, in the order in which they run in their lanes.
 pub const GROUPS: &[Group] = &[
     Group {
         name: "tidy",
         about: "format, rings, sizes, purity, licences, docs, clippy",
         needs_build: false,
-        beside: Beside::Waiting,
+        lane: Lane::Spare,
         run: tidy_group,
     },
     Group {
         name: "doc",
         about: "rustdoc without warnings; when named, or with --long",
         needs_build: false,
-        beside: Beside::Waiting,
+        lane: Lane::Spare,
         run: doc,
     },
     Group {
         name: "unit",
         about: "unit, property, scenario and conformance tests",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: unit,
     },
     Group {
         name: "store-crash",
         about: "the store killed at random moments under load",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: |s| s.tests(&of(s, Kind::StoreCrash)?, As::Caller),
     },
     Group {
         name: "sim",
         about: "the control plane simulated from 2,000 seeds, and faults planted in it",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: sim,
-    },
-    Group {
-        name: "store-etcd",
-        about: "the store, and servers, on a real etcd: conformance, leaders, kills, limits, TLS",
-        needs_build: true,
-        beside: Beside::Working,
-        run: store_etcd,
     },
     Group {
         name: "programs",
         about: "twenty common programs, in a sandbox and outside",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: programs,
-    },
-    Group {
-        name: "lan",
-        about: "servers that find each other on a local network, in a namespace of its own",
-        needs_build: true,
-        beside: Beside::Working,
-        run: lan,
     },
     Group {
         name: "sandbox-root",
         about: "isolation and escape probes, as root",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: sandbox_root,
     },
     Group {
         name: "sandbox-user",
         about: "the same as an ordinary user",
         needs_build: true,
-        beside: Beside::Nothing,
+        lane: Lane::Alone,
         run: |s| as_user(s, Kind::Sandbox),
     },
     Group {
         name: "e2e",
         about: "the real binaries from end to end",
         needs_build: true,
-        beside: Beside::Waiting,
+        lane: Lane::First,
         run: |s| s.tests(&of(s, Kind::EndToEnd)?, As::Caller),
     },
     Group {
         name: "cluster",
         about: "the same of several servers and workers: joins, leases, elections, networks",
         needs_build: true,
-        beside: Beside::Working,
+        lane: Lane::Second,
         run: |s| s.tests(&of(s, Kind::Cluster)?, As::Caller),
+    },
+    Group {
+        name: "store-etcd",
+        about: "the store, and servers, on a real etcd: conformance, leaders, kills, limits, TLS",
+        needs_build: true,
+        lane: Lane::Second,
+        run: store_etcd,
+    },
+    Group {
+        name: "lan",
+        about: "servers that find each other on a local network, in a namespace of its own",
+        needs_build: true,
+        lane: Lane::Second,
+        run: lan,
     },
     Group {
         name: "networks",
         about: "servers and workers in networks of their own: address translation, capture, cables that are pulled",
         needs_build: true,
-        beside: Beside::Working,
+        lane: Lane::Second,
         run: networks,
     },
     Group {
         name: "e2e-user",
         about: "those of them that run work, as an ordinary user",
         needs_build: true,
-        beside: Beside::Working,
+        lane: Lane::Third,
         run: |s| as_user(s, Kind::EndToEnd),
     },
     Group {
         name: "chaos",
         about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
-        beside: Beside::Working,
+        lane: Lane::Third,
         run: chaos,
     },
     Group {
         name: "readme",
         about: "the commands that the README shows",
         needs_build: true,
-        beside: Beside::Waiting,
+        lane: Lane::Third,
         run: readme::run,
     },
     Group {
         name: "machines",
         about: "the package on Debian 11, 12 and 13: installed, used by root and by an account, and removed",
         needs_build: true,
-        beside: Beside::Waiting,
+        lane: Lane::First,
         run: machines::run,
     },
     Group {
         name: "containers",
         about: "Prism in plain Docker containers",
         needs_build: true,
-        beside: Beside::Working,
+        lane: Lane::Third,
         run: machines::containers,
     },
 ];
@@ -180,7 +184,7 @@ enum Kind {
 }
 
 /// End-to-end tests of several servers and workers, which wait most of the time, and the longest of those that wait for one. The
-/// example is among the others: so both lanes end at about the same time.
+/// example is among the others: so the lanes end at about the same time.
 const OF_CLUSTERS: &[&str] = &[
     "cohort",
     "failpoints",
@@ -242,7 +246,7 @@ fn unit(session: &Session<'_>) -> Result<Outcome> {
     let waits = |p: &&TestProgram| WAITING.contains(&(p.package.as_str(), p.target.as_str()));
     let all = of(session, Kind::Unit)?;
     let (waiting, working): (Vec<_>, Vec<_>) = all.into_iter().partition(waits);
-    let other = session.beside()?;
+    let other = session.beside("pu")?;
     std::thread::scope(|scope| {
         let waited = scope.spawn(|| other.tests(&waiting, As::Caller));
         let worked = session.tests(&working, As::Caller);
@@ -265,7 +269,8 @@ fn tidy_group(session: &Session<'_>) -> Result<Outcome> {
             fmt.output
         ));
     }
-    let clippy = session.run(session.repo.cargo().args([
+    let mut clippy = session.repo.cargo_in_spare_time();
+    clippy.args([
         "clippy",
         "--release",
         "--quiet",
@@ -274,7 +279,8 @@ fn tidy_group(session: &Session<'_>) -> Result<Outcome> {
         "--",
         "-D",
         "warnings",
-    ]))?;
+    ]);
+    let clippy = session.run_within(&mut clippy, BUILD_LIMIT)?;
     if !clippy.ok {
         problems.push(clippy.output);
     }

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: the groups, in order and then in two lanes, quiet unless something fails, and a last line that sums them up.
+//! `cargo xtask test`: the groups, in order and then in lanes, quiet unless something fails, and a last line that sums them up.
 
 pub mod build;
 mod groups;
@@ -15,7 +15,7 @@ use anyhow::{Result, bail};
 
 use crate::pass_on;
 use crate::repo::Repo;
-use groups::{Beside, GROUPS, Group};
+use groups::{GROUPS, Group, Lane};
 use report::{Outcome, Report};
 use session::Session;
 
@@ -76,25 +76,31 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     Ok(report.finish())
 }
 
-/// First what has nothing beside it; then what works in one lane, and what waits in another.
+/// First what runs alone, then three lanes side by side; the spare one beside all of it.
 fn run_all(groups: &[&'static Group], session: &Session<'_>, report: &Mutex<Report>) -> Result<()> {
-    let lane = |beside: Beside, session: &Session<'_>| {
-        for group in groups.iter().filter(|g| g.beside == beside) {
+    let lane = |lane: Lane, session: &Session<'_>| {
+        for group in groups.iter().filter(|g| g.lane == lane) {
             let (took, outcome) = run(group, session);
             let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
             report.add(group.name, took, outcome);
         }
     };
+    let (spare, second, third) = (
+        session.beside("ps")?,
+        session.beside("py")?,
+        session.beside("pz")?,
+    );
     std::thread::scope(|scope| {
-        if groups.iter().any(|g| g.name == "machines") {
-            scope.spawn(|| machines::make_disks(session));
-        }
-        lane(Beside::Nothing, session);
-    });
-    let other = session.beside()?;
-    std::thread::scope(|scope| {
-        scope.spawn(|| lane(Beside::Working, &other));
-        lane(Beside::Waiting, session);
+        scope.spawn(|| {
+            if groups.iter().any(|g| g.name == "machines") {
+                machines::make_disks(&spare);
+            }
+            lane(Lane::Spare, &spare);
+        });
+        lane(Lane::Alone, session);
+        scope.spawn(|| lane(Lane::Second, &second));
+        scope.spawn(|| lane(Lane::Third, &third));
+        lane(Lane::First, session);
     });
     Ok(())
 }

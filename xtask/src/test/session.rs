@@ -18,10 +18,10 @@ use crate::repo::Repo;
 const ACCOUNT: &str = "prism-test";
 const NOBODY: u32 = 65_534;
 
-/// Longest time of a lint or one test program.
+/// Longest time of one test program.
 pub const LIMIT: Duration = Duration::from_secs(1_500);
-/// Longest time of the build. A compiler does not hang as a test may: it is slow on a slow machine.
-const BUILD_LIMIT: Duration = Duration::from_secs(3 * 3_600);
+/// Longest time of the build, and of clippy. A compiler does not hang as a test may: it is slow on a slow machine.
+pub const BUILD_LIMIT: Duration = Duration::from_secs(3 * 3_600);
 
 /// As whom a test program runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,9 +58,9 @@ impl<'a> Session<'a> {
         Self::at("px", repo, None, Arc::default())
     }
 
-    /// One of the same build with a scratch directory of its own, for what runs at the same time.
-    pub fn beside(&self) -> Result<Self> {
-        Self::at("py", self.repo, self.built.clone(), self.times.clone())
+    /// One of the same build with a scratch directory of its own, whose name begins so, for what runs at the same time.
+    pub fn beside(&self, prefix: &str) -> Result<Self> {
+        Self::at(prefix, self.repo, self.built.clone(), self.times.clone())
     }
 
     fn at(

@@ -17,7 +17,6 @@ RUN command -v python3 || { apt-get update && apt-get install -y --no-install-re
 COPY --from=programs /out/bin/ /usr/bin/
 # A volume, because no overlay, which sandboxes are made of, can lie on the container's own. It is for whichever account the container runs as.
 RUN install -d -m 1777 /var/lib/prism
-ENV XDG_STATE_HOME=/var/lib
 VOLUME /var/lib/prism
 # The API, and where other machines join.
 EXPOSE 8008 4200

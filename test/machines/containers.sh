@@ -87,7 +87,7 @@ verdict "verbs of prismctl run after the image's name" docker run --rm --network
 verdict "so they do after its flags" docker run --rm --network none prism-checks:image --timeout 5s -v -ojson run -- true
 verdict "accounts of the image each have their runs" docker run --rm --network none prism-checks:image sh -ec '
     prismctl run -- true; setpriv --reuid 1000 --regid 1000 --clear-groups env HOME=/ prismctl run -- true'
-verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME= \
+verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME=/tmp \
     prism-checks:image sh -c 'echo true > s.sh; chmod +x s.sh; prismctl run --file s.sh -- sh -c "./s.sh; exit" 2>&1 | grep noexec'
 verdict "input that is piped into a container reaches the task" sh -c '
     { sleep 1; echo late; } | docker run -i --rm --network none prism-checks:image run -- cat | grep -x late'
@@ -97,6 +97,11 @@ verdict "an image that lacks programs is not told of flags" docker run --rm --ne
     bash -c 'rm -r /tmp /usr/bin/sh; said=$(prismctl doctor); echo "$said"; [[ $said = *coreutils* && $said != *seccomp=* && $said != *module* ]]'
 verdict "a further capability takes no sandboxes away" \
     docker run --rm --network none --cap-add SYS_ADMIN --security-opt seccomp=unconfined prism-checks:image doctor
+verdict "a run needs nothing of the signals that its launcher passes on" \
+    docker run --rm --network none prism-checks:image env --ignore-signal=CHLD --block-signal prismctl run -- true
+echo '{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["close_range", "unshare", "mount"], "action": "SCMP_ACT_ERRNO"}]}' > "$run/old.json"
+verdict "a run works under the filter of an old engine, and passes on none of its descriptors" \
+    docker run --rm --network none --security-opt "seccomp=$run/old.json" prism-checks:image sh -c 'prismctl run -- test ! -e /proc/self/fd/9 9< /'
 
 elsewhere() {
     set -- --rm --network none -v "$run/shared:/var/lib/prism"
@@ -104,7 +109,7 @@ elsewhere() {
     said=$(docker run "$@" prism-checks:image timeout 60 sh -c '
         until prismctl job ls | grep "far.*RUNNING"; do sleep 0.2; done; prismctl job get far' 2>&1)
     docker kill "$first"
-    grep 'docker exec first' <<< "$said"
+    grep 'on another machine.* first' <<< "$said"
 }
 verdict "a run of another container is listed, and told where it is" elsewhere
 

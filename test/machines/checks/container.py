@@ -56,6 +56,9 @@ def version():
     assert "is 3.12" in run(f"cd project/deep; {task}")
     assert "is 3.13" in run(f"cd project; PYENV_VERSION=3.13 {task}")
     assert "is global" in run(f"cd other; {task}")
+    run("""mkdir -p mise/shims chosen; ln -s /bin/true chosen/tool; ln -s ../mise mise/shims/tool
+        printf '#!/bin/sh\\n[ "$1" = bin-paths ] && echo $PWD/chosen\\n' > mise/mise; chmod +x mise/mise
+        PATH=$PWD/mise/shims:$PATH prismctl run --local -- tool""")
 
 
 @check("a plain task finds what a project names by relative paths, or is told how", PLAIN)
@@ -63,6 +66,8 @@ def relative():
     run("mkdir src; touch src/own.py; PYTHONPATH=src prismctl run --local -- python3 -c 'import own'")
     run("cd src; PYTHONPATH=:/opt CPATH=/opt prismctl run --local -- python3 -c 'import own, os; os.environ[\"CPATH\"]'")
     run("mkdir bin; ln -s /bin/true bin/tool; HOME=$PWD PATH=\"~/bin:$PATH\" prismctl run --local -- tool")
+    said = run("mkdir node_modules; prismctl run --local -- 'echo Cannot find module dep >&2; exit 1'", status=1)
+    assert "--volume node_modules" in " ".join(said.split()), said
     run("mkdir -p .venv/bin; touch .venv/pyvenv.cfg; ln -s /usr/bin/python3 .venv/bin/python")
     said = run("prismctl run --local -- .venv/bin/python -V 2>&1 || true")
     assert "--volume .venv" in said and "--file" not in said, said

@@ -229,9 +229,9 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "close-range",
         required: true,
-        lost: "no sandbox can be made; Linux 5.9 has it",
+        lost: "no sandbox can be made; Linux 5.9 has it, and a container needs --security-opt seccomp=unconfined",
         check: |_| {
-            stdio::close_range(900, 1_000).map_err(|e| e.to_string())?;
+            stdio::close_at_once(900, 1_000).map_err(|e| e.to_string())?;
             Ok("works".into())
         },
     },

@@ -510,3 +510,15 @@ pub fn heed_signals() {
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
 }
+
+/// Takes back what a launcher may have passed on: an ignored SIGCHLD, with which no child can be waited for, and blocked signals. Before
+/// there are threads.
+pub fn hear_signals() {
+    // SAFETY: SIG_DFL is a valid disposition; a sigset_t is plain data, and the pointers are to a live local.
+    unsafe {
+        libc::signal(libc::SIGCHLD, libc::SIG_DFL);
+        let mut none: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&raw mut none);
+        libc::sigprocmask(libc::SIG_SETMASK, &raw const none, std::ptr::null_mut());
+    }
+}

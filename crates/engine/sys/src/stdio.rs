@@ -43,10 +43,42 @@ pub fn copy_above(fd: BorrowedFd<'_>, from: i32) -> io::Result<OwnedFd> {
 /// a fork, or at the start of a program.
 ///
 /// # Errors
-/// ENOSYS before Linux 5.9.
+/// As [`close_at_once`], where there is no `/proc` either.
 pub fn close_range(first: u32, last: u32) -> io::Result<()> {
+    close_at_once(first, last).or_else(|refused| close_each(first, last).map_err(|_| refused))
+}
+
+/// The same by the kernel's one call.
+///
+/// # Errors
+/// Before Linux 5.9, and under the filter of a container engine that is as old.
+pub fn close_at_once(first: u32, last: u32) -> io::Result<()> {
     // SAFETY: no memory is passed; the callers' contract is that nothing owns these descriptors any more.
     check_long(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) }).map(drop)
+}
+
+/// Allocates nothing.
+fn close_each(first: u32, last: u32) -> io::Result<()> {
+    use rustix::fs::{Mode, OFlags, RawDir};
+    let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let list = rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?;
+    let mut room = [std::mem::MaybeUninit::uninit(); 1024];
+    let mut entries = RawDir::new(&list, &mut room);
+    while let Some(entry) = entries.next() {
+        let number = entry?
+            .file_name()
+            .to_str()
+            .ok()
+            .and_then(|n| n.parse::<u32>().ok());
+        let number = number
+            .filter(|n| (first..=last).contains(n))
+            .map(u32::cast_signed);
+        if let Some(number) = number.filter(|n| *n != list.as_raw_fd()) {
+            // SAFETY: as in `close_at_once`.
+            unsafe { libc::close(number) };
+        }
+    }
+    Ok(())
 }
 
 /// Closes every descriptor but these numbers, given in order. For processes as of [`close_range`].

@@ -66,9 +66,6 @@ const PASSED_ON: &[&str] = &[
 /// The same for what is looked for beneath the home unless said: a task has a home of its own.
 const IN_HOME: &[(&str, &str)] = &[
     ("ASDF_DATA_DIR", ".asdf"),
-    ("MISE_CONFIG_DIR", ".config/mise"),
-    ("MISE_DATA_DIR", ".local/share/mise"),
-    ("MISE_STATE_DIR", ".local/state/mise"),
     ("PYENV_ROOT", ".pyenv"),
     ("PYTHONUSERBASE", ".local"),
     ("RUSTUP_HOME", ".rustup"),
@@ -77,9 +74,8 @@ const IN_HOME: &[(&str, &str)] = &[
 
 /// Whether a variable tells a version manager what to run: `PYENV_VERSION`, `RBENV_VERSION`, `ASDF_NODEJS_VERSION`.
 fn chooses_version(name: &str) -> bool {
-    name.strip_suffix("_VERSION").is_some_and(|manager| {
-        manager.ends_with("ENV") || manager.starts_with("ASDF_") || manager.starts_with("MISE_")
-    })
+    name.strip_suffix("_VERSION")
+        .is_some_and(|manager| manager.ends_with("ENV") || manager.starts_with("ASDF_"))
 }
 
 /// A list of folders as it is meant from this process's directory: a task has another. Any other value stays.
@@ -113,7 +109,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
     let own = |name: &str| std::env::var(name).ok();
     let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
     if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(own("PATH")) {
-        path.1 = from_anywhere("PATH", own);
+        path.1 = from_anywhere("PATH", crate::version_files::without_mise(&own));
     }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);

@@ -2,17 +2,17 @@
 //! directory upwards, so a plain task finds its caller's when they are linked above the tasks' directories.
 
 use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 const NAMES: &[&str] = &[
     ".go-version",
     ".java-version",
-    ".mise.toml",
     ".node-version",
     ".nvmrc",
     ".python-version",
     ".ruby-version",
     ".tool-versions",
-    "mise.toml",
     "rust-toolchain",
     "rust-toolchain.toml",
 ];
@@ -34,4 +34,35 @@ pub(crate) fn link_into(above_tasks: &Path) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// This process's `PATH` with the programs that mise has chosen here, in place of its shims: it trusts a project's files by their paths,
+/// and would take no link to them. Where it does not answer, the shims stay and say why.
+pub(crate) fn without_mise(own_path: &str) -> String {
+    static CHOSEN: OnceLock<Option<String>> = OnceLock::new();
+    let resolved = own_path.split(':').map(|folder| {
+        let is_shims = Path::new(folder).ends_with("mise/shims");
+        let chosen = is_shims.then(|| CHOSEN.get_or_init(|| chosen_by_mise(folder)));
+        chosen.and_then(Option::as_deref).unwrap_or(folder)
+    });
+    resolved.collect::<Vec<_>>().join(":")
+}
+
+fn chosen_by_mise(shims: &str) -> Option<String> {
+    // Each shim is a link to it.
+    let mut links = std::fs::read_dir(shims).ok()?.flatten();
+    let mise = links.find_map(|shim| {
+        shim.path()
+            .canonicalize()
+            .ok()
+            .filter(|to| to.ends_with("mise"))
+    })?;
+    let said = Command::new(mise)
+        .arg("bin-paths")
+        .stdin(Stdio::null())
+        .output()
+        .ok()?;
+    let folders = String::from_utf8(said.stdout).ok()?;
+    let folders = folders.lines().collect::<Vec<_>>().join(":");
+    (said.status.success() && !folders.is_empty()).then_some(folders)
 }

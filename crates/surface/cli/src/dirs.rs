@@ -71,7 +71,7 @@ pub fn usual_config() -> Option<PathBuf> {
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
 /// with what root has written.
 pub fn state() -> Option<PathBuf> {
-    told("XDG_STATE_HOME").map(own_part).or_else(|| {
+    named_state().map(own_part).or_else(|| {
         let state = home(".local/state")?;
         let own = rustix::process::geteuid();
         match own.is_root() {
@@ -82,6 +82,12 @@ pub fn state() -> Option<PathBuf> {
             _ => Some(state),
         }
     })
+}
+
+/// By the variable, or in Prism's image its volume. The image does not set the variable: other programs would follow it.
+fn named_state() -> Option<PathBuf> {
+    let is_image = || Path::new(SETTINGS_OF_IMAGE).exists();
+    told("XDG_STATE_HOME").or_else(|| is_image().then(|| OF_MACHINE.into()))
 }
 
 /// The directory itself, or this account's own in it where it is one for all accounts, as the image's volume is.
@@ -96,6 +102,8 @@ fn own_part(dir: PathBuf) -> PathBuf {
 pub const SETTINGS: &str = "/etc/prism/prism.toml";
 /// Where its data is, and the volume of the image.
 pub const OF_MACHINE: &str = "/var/lib/prism";
+/// Only the image has it.
+const SETTINGS_OF_IMAGE: &str = "/usr/share/prism/container.toml";
 /// What every container may write in.
 const SHARED_MEMORY: &str = "/dev/shm";
 
@@ -110,7 +118,7 @@ fn volume() -> Option<PathBuf> {
 /// Why there is no such place.
 pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
     let root = rustix::process::geteuid().is_root();
-    let base = if let Some(named) = told("XDG_STATE_HOME") {
+    let base = if let Some(named) = named_state() {
         named
     } else if root {
         PathBuf::from(OF_MACHINE)

@@ -83,11 +83,18 @@ pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     }
 }
 
-/// The command that starts again the server that was at an address. To an account that is the machine's, unless it has one of its own,
+/// What to do about the server that was at an address. To an account that is the machine's, unless it has one of its own,
 /// whose service takes any port.
-pub fn how_to_start_again(address: &str) -> &'static str {
+pub fn how_to_start_again(address: &str) -> String {
     let has_own = crate::dirs::of_servers(false).is_ok_and(|data| data.join("server").exists());
-    how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"))
+    let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
+    let why = match start.contains("systemctl") {
+        true => "; if it does not start, `prismctl doctor` says why",
+        false => "",
+    };
+    format!(
+        "start it again as it was started, such as `{start}`, or name another with --api or --context{why}"
+    )
 }
 
 fn is_worker(data: &std::path::Path) -> bool {

@@ -32,7 +32,12 @@ impl Server {
     /// When the address is none.
     pub fn new(target: &Target, patience: Duration, out: &Out) -> Result<Self, Failure> {
         let mut security = target.trusted.read().map_err(|e| {
-            Failure::new(Exit::Usage, Fault::Contexts, e.to_string()).next("prismctl context ls")
+            let named = std::env::var_os("PRISM_CA").map(std::path::PathBuf::from);
+            let next = match named.is_some_and(|ca| !ca.as_os_str().is_empty() && std::fs::read(ca).is_err()) {
+                true => "let PRISM_CA name a file with the root's certificate, or set PRISM_PIN in its place",
+                false => "prismctl context ls",
+            };
+            Failure::new(Exit::Usage, Fault::Contexts, e.to_string()).next(next)
         })?;
         if let Some(name) = target
             .context
@@ -219,10 +224,7 @@ impl From<ClientError> for Failure {
                 Fault::Unreachable,
                 format!("cannot reach the server at {address}: {why}; nothing was sent"),
             )
-            .next(format!(
-                "start it again as it was started, such as `{}`, or name another with --api or --context",
-                crate::own_node::how_to_start_again(&address)
-            )),
+            .next(crate::own_node::how_to_start_again(&address)),
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(
                     Exit::Unreachable,

@@ -15,7 +15,7 @@ use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{NO_MEMORY, NO_MODULE, NO_PROCESS, NO_THREAD, says};
+use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_THREAD, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -77,6 +77,15 @@ fn note_missing_of(
         out.note(&format!(
             "a task has no variables of your shell: pass it on with --env {name}"
         ));
+    }
+    for (words, folder) in IN_PROJECT {
+        let is_shown = spec
+            .volumes
+            .iter()
+            .any(|volume| volume.path.ends_with(folder));
+        if said(words) && !is_shown && std::path::Path::new(folder).is_dir() {
+            out.note(&format!("a task has a directory of its own, without the {folder} of this one: show it with --volume {folder} (`volumes` in a job file)"));
+        }
     }
     if let Some(hint) = message.and_then(|message| origin.hint(spec, message)) {
         out.note(&hint);

@@ -132,7 +132,7 @@ fn shown_to_tasks(program: &Path) -> String {
     let folder = prefix.unwrap_or(program).display();
     let volume = quoted(&format!("{folder}:{folder}:ro"));
     format!(
-        "to run {shown}, name it in full and show it to tasks with --volume {volume}, or use `isolation: none`; a server allows both with --allow-plain"
+        "to run {shown}, name it in full and show it to tasks with --volume {volume} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
     )
 }
 

@@ -3,6 +3,19 @@
 /// What Python says of a package that is not there.
 pub const NO_MODULE: &str = "No module named";
 
+/// What Node and PHP say of a library that is not there, and the folder in which a project has them.
+pub const IN_PROJECT: &[(&[&str], &str)] = &[
+    (
+        &[
+            "Cannot find module",
+            "Cannot find package",
+            "MODULE_NOT_FOUND",
+        ],
+        "node_modules",
+    ),
+    (&["vendor/autoload.php"], "vendor"),
+];
+
 /// What Python, R and Julia say of a package that is not there.
 pub const MISSING: &[&str] = &[
     NO_MODULE,

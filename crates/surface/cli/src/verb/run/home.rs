@@ -209,21 +209,19 @@ impl Home {
         std::thread::sleep(Duration::from_millis(20));
         self.try_lock()?.ok_or_else(|| {
             let job = self.job().map_or("NAME".to_owned(), |(_, name)| name);
-            if let Some(host) = self.offered_elsewhere() {
-                let text = format!(
-                    "this file is already running in another container or on another machine, {host}; nothing was started"
-                );
-                return Failure::failed(Fault::DataInUse, text).next(super::offer::look_there(&host, &job));
-            }
             // Without the number the message is only less helpful.
             let pid = std::fs::read_to_string(self.dir.join("lock")).unwrap_or_default();
             let pid = pid
                 .trim()
                 .parse::<u32>()
                 .map_or(String::new(), |p| format!(" (pid {p})"));
-            let text = format!("this file is already running{pid}; nothing was started");
+            let (place, there) = match self.offered_elsewhere() {
+                Some(host) => (format!(" {}", super::offer::elsewhere(&host)), " there"),
+                None => (pid, ""),
+            };
+            let text = format!("this file is already running{place}; nothing was started");
             Failure::failed(Fault::DataInUse, text).next(format!(
-                "see how it goes with `prismctl job logs {job} --follow`, or end it with Ctrl-C where it runs"
+                "see how it goes with `prismctl job logs {job} --follow`{there}, or end it with Ctrl-C where it runs"
             ))
         })
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::embedded;
 use super::home::Home;
-use super::offer::{Reading, look_there};
+use super::offer::{Reading, elsewhere};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::Out;
 use crate::server::Server;
@@ -68,9 +68,9 @@ pub async fn of_last(
     let began = Instant::now();
     loop {
         if let Some(host) = home.offered_elsewhere() {
-            let text = format!("{job} runs in another container or on another machine, {host}");
+            let text = format!("{job} runs {}", elsewhere(&host));
             let failure = Failure::failed(Fault::DataInUse, text);
-            return Some(Err(failure.next(look_there(&host, job))));
+            return Some(Err(failure.next("give the same command there, as with `docker exec`; once the run is over it can be read here")));
         }
         if let Some((server, _reading)) = of_others(&home, out) {
             return Some(tokio::select! {

@@ -82,11 +82,9 @@ impl Home {
     }
 }
 
-/// How to look at a run of another container or machine.
-pub fn look_there(host: &str, job: &str) -> String {
-    format!(
-        "look at it where it runs, such as with `docker exec {host} prismctl job logs {job} --follow`; once it is over it can be read here"
-    )
+/// Where a run is that [`Home::offered_elsewhere`] tells of.
+pub fn elsewhere(host: &str) -> String {
+    format!("in another container or on another machine, whose host name is {host}")
 }
 
 impl Offer {

@@ -34,7 +34,7 @@ pub(crate) fn end(
     let mut running = None;
     for data in directories {
         let supervisor = data.join("supervisor");
-        if !supervisor.exists() {
+        if !supervisor.join("supervisor.lock").exists() {
             if *named {
                 return Err(format!(
                     "{} has no data of a server or worker; nothing was ended",

@@ -40,6 +40,8 @@ def packages():
     run(f"{own} prismctl run --local --env PATH -- {command}")
     said = run(f"export {own}; touch ~/.model; prismctl run --local -- 'cat ~/.model'", status=1)
     run(f"export {own}; prismctl run --local {re.findall('--volume [^ ]+', ' '.join(said.split()))[0]} -- 'cat ~/.model'")
+    said = run(f"export {own}; mkdir -p ~/.gem/ruby/3.1.0; prismctl run --local -- printenv GEM_PATH")
+    assert "/home/.gem/ruby/3.1.0:\n" in said, said
     with open("none.yaml", "w", encoding="utf-8") as file:
         json.dump({"job": "none", "isolation": "none", "command": command}, file)
     run(f"{own} prismctl run --local none.yaml")

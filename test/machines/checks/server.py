@@ -132,6 +132,17 @@ def remove():
     until(lambda: not scratch(), f"no directory is left: {scratch()}")
 
 
+@check("a task sees what is mounted beneath /usr later, and on demand", ROOT, on="bookworm-root")
+def mounted_later():
+    run("""mkdir -p /srv/tools /usr/local/late /usr/local/auto; touch /srv/tools/tool; mount --bind /srv/tools /usr/local/late
+        systemd-mount --automount=yes -t none -o bind /srv/tools /usr/local/auto""")
+    try:
+        task = "prismctl run --retries 0 --cpu 500m -- ls /usr/local/late/tool /usr/local/auto/tool && echo seen"
+        until(lambda: "seen\n" in run(task, status=None), "both mounts")
+    finally:
+        run("systemctl stop usr-local-auto.automount usr-local-auto.mount; umount /usr/local/late", status=None)
+
+
 # --- Limits
 
 

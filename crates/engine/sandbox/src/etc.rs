@@ -52,13 +52,16 @@ const SETTINGS: &[&str] = &[
     "alternatives",
     "bash.bashrc",
     "chromium.d",
+    "crypto-policies",
     "debian_version",
     "fonts",
     "gai.conf",
+    "gdb",
     "ghostscript",
     "groff",
     "host.conf",
     "inputrc",
+    "java",
     "ld.so.cache",
     "ld.so.conf",
     "libreoffice",
@@ -71,16 +74,20 @@ const SETTINGS: &[&str] = &[
     "maven",
     "matplotlibrc",
     "mime.types",
+    "mono",
     "networks",
     "nginx/mime.types",
     "octave",
     "octave.conf",
+    "openmpi",
     "os-release",
     "pam.d",
     "papersize",
     "perl",
+    "php.d",
     "protocols",
     "services",
+    "sgml",
     "shells",
     "skel",
     "ssl/certs/ca-certificates.crt",
@@ -101,18 +108,19 @@ const SETTINGS_OF: &[&str] = &["java-", "python2", "python3"];
 const MANY: usize = 8_000;
 const LARGE: u64 = 4 << 20;
 
-/// When that of this was last changed which tells where programs and libraries are. Differs once something was installed.
+/// When that of this was last changed which tells where programs and libraries are, and what is mounted beneath `/usr`. Differs once something was installed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp([(i64, i64); 4]);
+pub struct Stamp([(i64, i64); 4], u64);
 
 impl Stamp {
     /// That of the host now.
     pub fn now() -> Self {
         let all = ["alternatives", "ld.so.cache", "localtime", "ssl/certs"];
-        Self(all.map(|name| {
+        let changed = all.map(|name| {
             let meta = fs::symlink_metadata(Path::new("/etc").join(name));
             meta.map_or((0, 0), |m| (m.mtime(), m.mtime_nsec()))
-        }))
+        });
+        Self(changed, crate::host_mounts::digest())
     }
 }
 
@@ -136,6 +144,21 @@ pub fn fill(etc: &Path) -> io::Result<()> {
     for name in all.filter_map(|entry| entry.file_name().into_string().ok()) {
         if SETTINGS_OF.iter().any(|prefix| name.starts_with(prefix)) {
             copy(&host.join(&name), &etc.join(&name), &mut left);
+        }
+    }
+    // Its extensions, for each version; beside them are the settings of web servers.
+    for version in fs::read_dir(host.join("php"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let own = etc.join("php").join(version.file_name());
+        for dir in [&etc.join("php"), &own, &own.join("cli")] {
+            fs::create_dir_all(dir)?;
+            fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+        }
+        for name in ["mods-available", "cli/conf.d"] {
+            copy(&version.path().join(name), &own.join(name), &mut left);
         }
     }
     Ok(())

@@ -22,6 +22,7 @@ mod copied;
 mod etc;
 mod file_ops;
 mod hints;
+mod host_mounts;
 mod login;
 mod maker;
 mod owners;

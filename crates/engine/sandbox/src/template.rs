@@ -66,7 +66,12 @@ pub const MAX_LAYERS: usize = 128;
 const SYSTEM_DIRS: &[&str] = &["bin", "sbin", "lib", "lib32", "lib64", "libx32"];
 
 /// What packages make at their installation, and their programs in `/usr` do not run without.
-const GENERATED: &[&str] = &["var/lib/texmf"];
+const GENERATED: &[&str] = &[
+    "var/lib/aspell",
+    "var/lib/ghostscript",
+    "var/lib/ispell",
+    "var/lib/texmf",
+];
 
 /// Runc's list, and more that tells of the host.
 const MASKED: &[&str] = &[
@@ -117,6 +122,7 @@ impl Template {
     pub fn make(proof: SingleThread, plan: &Plan<'_>) -> Result<Self, String> {
         let at = plan.at();
         fs::create_dir_all(&at).map_err(|e| format!("make {}: {e}", at.display()))?;
+        crate::host_mounts::demand(proof);
         let of = Some(Stamp::now());
         let shares_proc = plan.user && !can_mount_proc(proof, &at);
         let (mut from, mut to) = io::pipe().map_err(|e| e.to_string())?;

@@ -45,13 +45,34 @@ pub(crate) fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     }
 }
 
+/// A folder with something in it, of a name that a node uses, in a directory that no node has used.
+fn of_somebody_else(data: &Path) -> Option<&'static str> {
+    let signs = ["node.json", "store/format", "supervisor/supervisor.lock"];
+    let was_used = signs.iter().any(|sign| data.join(sign).exists());
+    let has_files = |name: &&str| {
+        let mut entries = fs::read_dir(data.join(name))
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries.any(|entry| entry.file_name() != "lost+found")
+    };
+    let folders = ["images", "store", "supervisor", "worker"];
+    folders.into_iter().find(has_files).filter(|_| !was_used)
+}
+
 /// Checks a directory that is to be used from now on, and writes the version into one that has none.
 ///
 /// # Errors
-/// As of [`read`], or when it cannot be written.
+/// As of [`read`], when it has folders of somebody else, or when it cannot be written.
 pub(crate) fn check(data: &Path) -> Result<(), NodeError> {
     if read(data)?.is_some() {
         return Ok(());
+    }
+    if let Some(name) = of_somebody_else(data) {
+        return Err(NodeError::Foreign(format!(
+            "{0} has a folder `{name}` that Prism did not make, and would use and empty it; name a directory of its own, such as {0}/prism",
+            data.display()
+        )));
     }
     let write = || {
         let temporary = data.join("format.tmp");
@@ -67,6 +88,19 @@ pub(crate) fn check(data: &Path) -> Result<(), NodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn folders_of_somebody_else_are_not_taken_over() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let data = dir.path();
+        fs::create_dir_all(data.join("worker/lost+found")).expect("made");
+        fs::create_dir_all(data.join("images/cats")).expect("made");
+        let why = check(data).expect_err("not ours").to_string();
+        assert!(why.contains("`images` that Prism did not make"), "{why}");
+        assert_eq!(read(data).expect("it reads"), None);
+        fs::rename(data.join("images"), data.join("photos")).expect("renamed");
+        check(data).expect("other names are no hindrance");
+    }
 
     #[test]
     fn older_directories_open_and_newer_ones_are_refused_by_name() {

@@ -72,6 +72,27 @@ const IN_HOME: &[(&str, &str)] = &[
     ("VOLTA_HOME", ".volta"),
 ];
 
+/// Where Ruby, R and Julia look beneath a home for libraries, as their variables say it; an empty last part keeps their other places.
+fn libraries_in(home: &Path) -> [(&'static str, Option<String>); 3] {
+    let of_versions = |folder| std::fs::read_dir(home.join(folder)).into_iter().flatten();
+    let gems = [".gem/ruby", ".local/share/gem/ruby"]
+        .into_iter()
+        .flat_map(of_versions);
+    let gems: String = gems
+        .flatten()
+        .map(|gems| gems.path().display().to_string() + ":")
+        .collect();
+    let if_there = |folder: &str, rest: &str| {
+        let path = home.join(folder);
+        path.is_dir().then(|| format!("{}{rest}", path.display()))
+    };
+    [
+        ("GEM_PATH", Some(gems).filter(|gems| !gems.is_empty())),
+        ("JULIA_DEPOT_PATH", if_there(".julia", ":")),
+        ("R_LIBS_USER", if_there("R", "/%p-library/%v")),
+    ]
+}
+
 /// Whether a variable tells a version manager what to run: `PYENV_VERSION`, `RBENV_VERSION`, `ASDF_NODEJS_VERSION`.
 fn chooses_version(name: &str) -> bool {
     name.strip_suffix("_VERSION")
@@ -87,6 +108,9 @@ fn from_anywhere(name: &str, value: String) -> String {
         // Bash reads it so in its PATH.
         if let Some((rest, home)) = part.strip_prefix("~/").zip(std::env::home_dir()) {
             return home.join(rest).display().to_string();
+        }
+        if part.is_empty() && ["GEM_PATH", "JULIA_DEPOT_PATH"].contains(&name) {
+            return String::new();
         }
         let part = if part.is_empty() { "." } else { part };
         let is_relative = !part.starts_with(['/', '~']);
@@ -123,7 +147,8 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
     let defaults = IN_HOME
         .iter()
         .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
-    for (name, value) in said.chain(defaults) {
+    let libraries = own("HOME").map(|home| libraries_in(Path::new(&home)));
+    for (name, value) in said.chain(defaults).chain(libraries.into_iter().flatten()) {
         if let Some(value) = value.filter(|_| env.iter().all(|(set, _)| set != name)) {
             env.push((name.to_owned(), from_anywhere(name, value)));
         }

@@ -86,7 +86,7 @@ pub fn state() -> Option<PathBuf> {
 
 /// By the variable, or in Prism's image its volume. The image does not set the variable: other programs would follow it.
 fn named_state() -> Option<PathBuf> {
-    let is_image = || Path::new(SETTINGS_OF_IMAGE).exists();
+    let is_image = || Path::new(SETTINGS_OF_IMAGE).exists() && Path::new(OF_MACHINE).exists();
     told("XDG_STATE_HOME").or_else(|| is_image().then(|| OF_MACHINE.into()))
 }
 
@@ -94,7 +94,10 @@ fn named_state() -> Option<PathBuf> {
 fn own_part(dir: PathBuf) -> PathBuf {
     const FOR_ALL: u32 = 0o1002;
     let is_shared = std::fs::metadata(&dir).is_ok_and(|meta| meta.mode() & FOR_ALL == FOR_ALL);
-    let own = is_shared.then(|| own_beneath(&dir));
+    // A copy of the volume may have another mode.
+    let uid = rustix::process::geteuid().as_raw();
+    let was_shared = dir.join(format!("prism-{uid}")).exists();
+    let own = (is_shared || was_shared).then(|| own_beneath(&dir));
     own.flatten().unwrap_or(dir)
 }
 
@@ -277,6 +280,20 @@ mod tests {
             assert_eq!(of(ignored), None, "{ignored:?}");
         }
         assert_eq!(ours(None), None);
+    }
+
+    #[test]
+    fn an_account_keeps_its_part_of_a_volume_whose_mode_has_changed() {
+        use std::os::unix::fs::PermissionsExt;
+        let volume = tempfile::tempdir().unwrap();
+        let with_mode = |mode| {
+            std::fs::set_permissions(&volume, std::fs::Permissions::from_mode(mode)).unwrap();
+            own_part(volume.path().to_owned())
+        };
+        assert_eq!(with_mode(0o755), volume.path());
+        let own = with_mode(0o1777);
+        assert_ne!(own, volume.path());
+        assert_eq!(with_mode(0o755), own);
     }
 
     #[test]

@@ -131,7 +131,7 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
             return;
         }
         d.set_reserved(node, reserved.minus(&sandbox.spec.reserves(), 1));
-        let why = "its node came back with less room".to_owned();
+        let why = "its node has less room than before".to_owned();
         super::sandbox::end(
             d,
             sandbox,

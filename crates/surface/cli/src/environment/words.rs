@@ -16,11 +16,13 @@ pub const IN_PROJECT: &[(&[&str], &str)] = &[
     (&["vendor/autoload.php"], "vendor"),
 ];
 
-/// What Python, R and Julia say of a package that is not there.
+/// What Python, R, Julia, Ruby and Perl say of a package that is not there.
 pub const MISSING: &[&str] = &[
     NO_MODULE,
     "there is no package called",
     "not found in current path",
+    "cannot load such file",
+    "in @INC",
 ];
 
 /// What programs say that were refused memory.

@@ -1,0 +1,81 @@
+//! What the host has mounted beneath the `/usr` that sandboxes are shown, such as a site's tools in `/usr/local`. A template has the
+//! mounts of its time, and nothing is mounted in it on demand.
+
+use std::cell::Cell;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use prism_sys::process::{self, Fork, SingleThread};
+
+/// The table is long on some machines, and tasks begin by the thousand.
+const REREAD: Duration = Duration::from_secs(1);
+/// How long everything waits for a file server.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+thread_local! {
+    static LAST: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
+}
+
+/// Differs once something was mounted or unmounted there.
+pub fn digest() -> u64 {
+    if let Some((_, digest)) = LAST.get().filter(|(read, _)| read.elapsed() < REREAD) {
+        return digest;
+    }
+    let mut hasher = DefaultHasher::new();
+    shown(&table()).for_each(|mount| mount.hash(&mut hasher));
+    LAST.set(Some((Instant::now(), hasher.finish())));
+    hasher.finish()
+}
+
+/// Has the automounter mount what it would at the first look.
+pub fn demand(proof: SingleThread) {
+    LAST.set(None);
+    let table = table();
+    let automatic = shown(&table).filter(|mount| mount.kind == "autofs");
+    let points: Vec<&str> = automatic.map(|mount| mount.point).collect();
+    if points.is_empty() {
+        return;
+    }
+    match process::fork(proof, 0, None) {
+        Ok(Fork::Child) => {
+            points.iter().for_each(|at| drop(std::fs::read_dir(at)));
+            process::exit(0)
+        }
+        Ok(Fork::Parent(pid)) => {
+            let began = Instant::now();
+            while matches!(process::reap(Some(pid), false), Ok(None)) {
+                if began.elapsed() > PATIENCE {
+                    // The mount goes on, and changes the digest when it is there.
+                    let _it_may_be_over = process::kill(pid.cast_signed(), libc::SIGKILL);
+                    return;
+                }
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+        // Whoever makes the template next will say why.
+        Err(_) => {}
+    }
+}
+
+#[derive(Hash)]
+struct Mount<'a> {
+    id: &'a str,
+    point: &'a str,
+    kind: &'a str,
+}
+
+fn table() -> String {
+    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    String::from_utf8_lossy(&table).into_owned()
+}
+
+fn shown(table: &str) -> impl Iterator<Item = Mount<'_>> {
+    table.lines().filter_map(|line| {
+        let mut fields = line.split(' ');
+        let (id, point) = (fields.next()?, fields.nth(3)?);
+        let kind = fields.skip_while(|field| *field != "-").nth(1)?;
+        let is_shown = Path::new(point).starts_with("/usr");
+        is_shown.then_some(Mount { id, point, kind })
+    })
+}

@@ -75,6 +75,13 @@ def relative():
     assert "--volume .venv" in said and "--file" not in said, said
 
 
+@check("a volume covers what was sent for its place, and nothing beneath another volume", PLAIN)
+def covers():
+    run("mkdir -p sent/out/deep; touch sent/out/deep/kept")
+    run("prismctl run --local --file sent --volume sent/out:sent/out -- touch sent/out/new; test -e sent/out/new")
+    run("prismctl run --local --volume sent/out:out --volume sent:out/deep -- true; test -e sent/out/deep/kept")
+
+
 @check("a plain task whose script names /work is told that this is not its directory", PLAIN)
 def work_directory():
     said = run("echo 'ls /work || true' > lists.sh; prismctl run --local lists.sh")

@@ -79,6 +79,7 @@ const SETTINGS: &[&str] = &[
     "nginx/mime.types",
     "octave",
     "octave.conf",
+    "odbcinst.ini",
     "openmpi",
     "os-release",
     "pam.d",

@@ -11,6 +11,9 @@ use crate::error::NodeError;
 const VERSION: u32 = 1;
 const NAME: &str = "prism-data";
 
+/// What only servers keep in theirs.
+pub(crate) const OF_SERVERS: &[&str] = &["add-context", "port", "stored", "token"];
+
 fn path(data: &Path) -> std::path::PathBuf {
     data.join("format")
 }
@@ -45,8 +48,8 @@ pub(crate) fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     }
 }
 
-/// A folder with something in it, of a name that a node uses, in a directory that no node has used.
-fn of_somebody_else(data: &Path) -> Option<&'static str> {
+/// A file, or a folder with something in it, of a name that a node uses, in a directory that no node has used.
+fn of_somebody_else(data: &Path, more: &[&'static str]) -> Option<&'static str> {
     let signs = ["node.json", "store/format", "supervisor/supervisor.lock"];
     let was_used = signs.iter().any(|sign| data.join(sign).exists());
     let has_files = |name: &&str| {
@@ -54,23 +57,28 @@ fn of_somebody_else(data: &Path) -> Option<&'static str> {
             .into_iter()
             .flatten()
             .flatten();
-        entries.any(|entry| entry.file_name() != "lost+found")
+        data.join(name).is_file() || entries.any(|entry| entry.file_name() != "lost+found")
     };
-    let folders = ["images", "store", "supervisor", "worker"];
-    folders.into_iter().find(has_files).filter(|_| !was_used)
+    let names = ["images", "network.json", "store", "supervisor", "worker"];
+    names
+        .iter()
+        .chain(more)
+        .copied()
+        .find(has_files)
+        .filter(|_| !was_used)
 }
 
 /// Checks a directory that is to be used from now on, and writes the version into one that has none.
 ///
 /// # Errors
-/// As of [`read`], when it has folders of somebody else, or when it cannot be written.
-pub(crate) fn check(data: &Path) -> Result<(), NodeError> {
+/// As of [`read`], when somebody else has something there under a name that nodes use or one of `more`, or when it cannot be written.
+pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError> {
     if read(data)?.is_some() {
         return Ok(());
     }
-    if let Some(name) = of_somebody_else(data) {
+    if let Some(name) = of_somebody_else(data, more) {
         return Err(NodeError::Foreign(format!(
-            "{0} has a folder `{name}` that Prism did not make, and would use and empty it; name a directory of its own, such as {0}/prism",
+            "{0} has a `{name}` that Prism did not make, and would replace or empty it; name a directory of its own, such as {0}/prism",
             data.display()
         )));
     }
@@ -95,11 +103,13 @@ mod tests {
         let data = dir.path();
         fs::create_dir_all(data.join("worker/lost+found")).expect("made");
         fs::create_dir_all(data.join("images/cats")).expect("made");
-        let why = check(data).expect_err("not ours").to_string();
+        let why = check(data, &[]).expect_err("not ours").to_string();
         assert!(why.contains("`images` that Prism did not make"), "{why}");
         assert_eq!(read(data).expect("it reads"), None);
         fs::rename(data.join("images"), data.join("photos")).expect("renamed");
-        check(data).expect("other names are no hindrance");
+        fs::write(data.join("token"), "mine").expect("written");
+        check(data, OF_SERVERS).expect_err("a server would replace it");
+        check(data, &[]).expect("other names are no hindrance");
     }
 
     #[test]
@@ -107,12 +117,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let data = dir.path();
         assert_eq!(read(data).expect("it is of before"), None);
-        check(data).expect("it is written");
-        check(data).expect("and read");
+        check(data, &[]).expect("it is written");
+        check(data, &[]).expect("and read");
         assert_eq!(read(data).expect("it reads"), Some(1));
         for newer in [2, 77, u32::MAX] {
             fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
-            let why = check(data).expect_err("newer").to_string();
+            let why = check(data, &[]).expect_err("newer").to_string();
             let said =
                 format!("format says format {newer}, but this version of Prism reads up to 1");
             assert!(why.contains(&said), "{why}");
@@ -126,7 +136,7 @@ mod tests {
             "prism-data x\n",
         ] {
             fs::write(path(data), bad).expect("written");
-            let why = check(data).expect_err("damaged").to_string();
+            let why = check(data, &[]).expect_err("damaged").to_string();
             assert!(why.contains("is damaged"), "{bad:?}: {why}");
             assert_eq!(fs::read_to_string(path(data)).expect("it reads"), bad);
         }

@@ -110,7 +110,7 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
             .and_then(|()| private.create(data))
             .and_then(|()| point!("node.dir.after_make"))
             .map_err(directory)?;
-        format::check(data)?;
+        format::check(data, format::OF_SERVERS)?;
         keeper::fits(data, &config)?;
         let kept =
             crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;

@@ -72,7 +72,7 @@ pub fn start_worker(
         private.recursive(true).mode(0o700);
         private.create(data).map_err(directory)?;
         let lock = lock(data)?;
-        format::check(data)?;
+        format::check(data, &[])?;
         if started_as(data) == Some(StartedAs::Server) {
             let data = data.display();
             return Err(NodeError::Foreign(format!(

@@ -90,6 +90,17 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
     if let Some(parent) = at.parent() {
         fs::create_dir_all(parent).step(named)?;
     }
+    // It covers what was sent for its place, as in a sandbox; never what is beneath another volume, which is the machine's.
+    let real = |path: &Path| fs::canonicalize(path).ok();
+    let is_own = real(work).is_some_and(|work| real(&at) == Some(work.join(beneath)));
+    if is_own && !at.is_symlink() && beneath.file_name().is_some() {
+        let covered = if at.is_dir() {
+            fs::remove_dir_all(&at)
+        } else {
+            fs::remove_file(&at)
+        };
+        covered.step(named)?;
+    }
     match std::os::unix::fs::symlink(&volume.path, &at) {
         // After a restart.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && at.is_symlink() => Ok(()),

@@ -130,7 +130,13 @@ fn missing(name: &str, from: &Path) -> String {
     match fs::File::open(&place) {
         Ok(file) => drop(file.take(256).read_to_end(&mut first)),
         Err(_) => {
-            let target = fs::read_link(&place).unwrap_or_default();
+            // As many as the kernel follows.
+            let next =
+                |link: &std::path::PathBuf| Some(link.parent()?.join(fs::read_link(link).ok()?));
+            let target = std::iter::successors(next(&place), next)
+                .take(40)
+                .last()
+                .unwrap_or_default();
             let target = target.display();
             return format!("program not found: {name} is a link to {target}, which is not there");
         }

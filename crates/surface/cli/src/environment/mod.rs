@@ -15,7 +15,7 @@ use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_THREAD, says};
+use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -57,6 +57,9 @@ fn note_missing_of(
             "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
             human::size(spec.resources.memory.0)
         ));
+    }
+    if said(NO_SHADOW) {
+        out.note("without control groups the limit on memory counts what a program reserves, and sanitizers reserve terabytes: run it where `prismctl doctor` finds `cgroup-memory`");
     }
     if said(NO_THREAD) {
         out.note(&format!(

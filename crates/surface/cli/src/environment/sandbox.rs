@@ -122,6 +122,25 @@ fn shown_to_tasks(program: &Path) -> String {
             "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
         );
     }
+    let mut volumes = volume_with(program);
+    // The Python of a virtual environment is a link, to that of uv, pyenv or conda.
+    let real = program
+        .canonicalize()
+        .ok()
+        .filter(|real| !real.starts_with("/usr"));
+    if let Some(other) = real
+        .map(|real| volume_with(&real))
+        .filter(|other| *other != volumes)
+    {
+        volumes = format!("{volumes} {other}");
+    }
+    format!(
+        "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
+    )
+}
+
+/// The flag that shows a program to tasks.
+fn volume_with(program: &Path) -> String {
     // What is in a `bin` needs what is beside that, unless it is a whole home.
     let is_in_prefix = |bin: &&Path| bin.ends_with("bin") && bin.with_file_name("lib").is_dir();
     let prefix = program
@@ -130,10 +149,7 @@ fn shown_to_tasks(program: &Path) -> String {
         .and_then(Path::parent)
         .filter(|dir| dir.parent().is_some() && Some(*dir) != std::env::home_dir().as_deref());
     let folder = prefix.unwrap_or(program).display();
-    let volume = quoted(&format!("{folder}:{folder}:ro"));
-    format!(
-        "to run {shown}, name it in full and show it to tasks with --volume {volume} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
-    )
+    format!("--volume {}", quoted(&format!("{folder}:{folder}:ro")))
 }
 
 #[cfg(test)]
@@ -157,6 +173,22 @@ mod tests {
                 shown_to_tasks(&program)
                     .contains(&format!("--volume {0}:{0}:ro", venv.path().display()))
             );
+        }
+    }
+
+    #[test]
+    fn so_is_the_installation_that_an_environment_links_to() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| root.path().canonicalize().unwrap().join(path);
+        for folder in ["venv/bin", "venv/lib", "base/bin", "base/lib"] {
+            std::fs::create_dir_all(at(folder)).unwrap();
+        }
+        std::fs::write(at("base/bin/python"), "").unwrap();
+        std::os::unix::fs::symlink(at("base/bin/python"), at("venv/bin/python")).unwrap();
+        let told = shown_to_tasks(&at("venv/bin/python"));
+        for needed in ["venv", "base"] {
+            let volume = format!("--volume {0}:{0}:ro", at(needed).display());
+            assert!(told.contains(&volume), "{told}");
         }
     }
 

@@ -37,6 +37,9 @@ pub const NO_MEMORY: &[&str] = &[
     "insufficient memory for the Java Runtime",
 ];
 
+/// What sanitizers say that could not reserve their addresses.
+pub const NO_SHADOW: &[&str] = &["ReserveShadowMemoryRange", "Sanitizer failed to allocate"];
+
 /// What programs say that were refused a thread.
 pub const NO_THREAD: &[&str] = &[
     "can't start new thread",

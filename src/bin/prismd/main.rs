@@ -39,7 +39,6 @@ fn main() -> ExitCode {
     let armed = prism_faults::arm();
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_sandbox::maybe_supervise();
-    prism_sys::process::hear_signals();
     container_init::stand_in_front();
     prism_sys::memory::give_back_early();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();

@@ -139,6 +139,26 @@ async fn until(moment: Option<Instant>) {
     }
 }
 
+fn directory(path: &Path, e: std::io::Error) -> WorkerError {
+    WorkerError::Directory(path.display().to_string(), e)
+}
+
+fn make_directories(config: &Config) -> Result<(), WorkerError> {
+    for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
+        let path = config.data_dir.join(name);
+        point!("worker.dirs.before_make")
+            .and_then(|()| crate::scratch::make_own(&path))
+            .and_then(|()| each_apart(&path))
+            .and_then(|()| point!("worker.dirs.after_make"))
+            .map_err(|e| directory(&path, e))?;
+    }
+    if config.passes_own_env {
+        crate::version_files::link_into(&config.data_dir)
+            .map_err(|e| directory(&config.data_dir, e))?;
+    }
+    Ok(())
+}
+
 impl Worker {
     /// Opens a worker over its directory: finds what runs, removes what a crash left over.
     ///
@@ -149,19 +169,7 @@ impl Worker {
         files: Arc<dyn HostFiles>,
         runtime: impl FnOnce(EventSink) -> Result<Arc<dyn Runtime>, RuntimeError>,
     ) -> Result<Self, WorkerError> {
-        let directory = |path: &Path, e| WorkerError::Directory(path.display().to_string(), e);
-        for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
-            let path = config.data_dir.join(name);
-            point!("worker.dirs.before_make")
-                .and_then(|()| crate::scratch::make_own(&path))
-                .and_then(|()| each_apart(&path))
-                .and_then(|()| point!("worker.dirs.after_make"))
-                .map_err(|e| directory(&path, e))?;
-        }
-        if config.passes_own_env {
-            crate::version_files::link_into(&config.data_dir)
-                .map_err(|e| directory(&config.data_dir, e))?;
-        }
+        make_directories(&config)?;
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let sink: EventSink = Box::new(move |batch| {
             // Full: the runtime waits, and what runs waits with it only when its pipes are full too.

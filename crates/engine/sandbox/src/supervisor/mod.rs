@@ -77,6 +77,8 @@ pub fn maybe_supervise() {
     if args.next().is_some_and(|arg| arg == bootstrap::COMMAND) {
         supervisor_main(args);
     }
+    // Any other will start one, and wait for it.
+    prism_sys::process::hear_signals();
 }
 
 /// The supervisor itself, with the arguments that follow `supervise`. Returns to nobody.

@@ -167,6 +167,12 @@ async fn a_leader_that_is_cut_off_loses_its_leadership_and_nothing_of_it_counts(
     let servers = Servers::new();
     let (stores, mut first) = servers.three().await;
     servers.net.cut_off(1);
+    until("its streams to end", || {
+        let streams = servers.net.streams.lock().unwrap();
+        let mut own = streams.iter().filter(|(pair, _)| pair.contains(&1));
+        own.all(|(_, serving)| serving.is_finished())
+    })
+    .await;
     // Handed over to consensus, it is answered by nobody.
     let (store, fence) = (stores[0].clone(), first.fence);
     let lonely: JoinHandle<_> = tokio::spawn(async move { put(&store, fence, "lonely").await });
@@ -180,7 +186,8 @@ async fn a_leader_that_is_cut_off_loses_its_leadership_and_nothing_of_it_counts(
         stores[0].status().revision == leader.status().revision
     })
     .await;
-    assert!(!has(&stores[0], "lonely").await && has(&stores[0], "new").await);
+    assert!(!has(&stores[0], "lonely").await);
+    assert!(has(&stores[0], "new").await);
     equal(&stores).await;
 }
 

@@ -513,7 +513,7 @@ pub fn heed_signals() {
 
 /// Takes back what a launcher may have passed on: an ignored SIGCHLD, with which no child can be waited for, and blocked signals. Before
 /// there are threads.
-pub fn hear_signals() {
+pub fn reset_inherited_signals() {
     // SAFETY: SIG_DFL is a valid disposition; a sigset_t is plain data, and the pointers are to a live local.
     unsafe {
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);

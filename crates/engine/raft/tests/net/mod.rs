@@ -7,12 +7,15 @@ use std::sync::{Arc, Mutex};
 use prism_raft::{Dial, Pipe, RaftStore};
 use prism_store::BoxFuture;
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 /// All servers that run, and which pairs hear nothing of each other.
 #[derive(Debug, Default)]
 pub struct Net {
     pub stores: Mutex<BTreeMap<u64, Arc<RaftStore>>>,
     pub cut: Mutex<BTreeSet<u64>>,
+    /// Between whom each stream is, and what serves it. One that is cut may carry a last message until that is finished.
+    pub streams: Mutex<Vec<([u64; 2], JoinHandle<()>)>>,
     changed: Notify,
 }
 
@@ -63,7 +66,8 @@ impl Dial for From {
             let store = net.stores.lock().unwrap().get(&server).cloned();
             let store = store.ok_or_else(|| io::Error::other("nobody is there"))?;
             let (near, far) = tokio::io::duplex(1 << 16);
-            tokio::spawn(async move {
+            let all = net.clone();
+            let serving = tokio::spawn(async move {
                 let served = store.serve(far);
                 let cut = async {
                     loop {
@@ -79,6 +83,7 @@ impl Dial for From {
                     () = cut => {}
                 }
             });
+            all.streams.lock().unwrap().push(([me, server], serving));
             Ok(Box::new(near) as Box<dyn Pipe>)
         })
     }

@@ -78,7 +78,7 @@ pub fn maybe_supervise() {
         supervisor_main(args);
     }
     // Any other will start one, and wait for it.
-    prism_sys::process::hear_signals();
+    prism_sys::process::reset_inherited_signals();
 }
 
 /// The supervisor itself, with the arguments that follow `supervise`. Returns to nobody.

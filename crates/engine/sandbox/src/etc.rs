@@ -74,7 +74,6 @@ const SETTINGS: &[&str] = &[
     "maven",
     "matplotlibrc",
     "mime.types",
-    "mono",
     "networks",
     "nginx/mime.types",
     "octave",
@@ -85,7 +84,6 @@ const SETTINGS: &[&str] = &[
     "pam.d",
     "papersize",
     "perl",
-    "php.d",
     "protocols",
     "services",
     "sgml",
@@ -147,19 +145,32 @@ pub fn fill(etc: &Path) -> io::Result<()> {
             copy(&host.join(&name), &etc.join(&name), &mut left);
         }
     }
-    // Its extensions, for each version; beside them are the settings of web servers.
-    for version in fs::read_dir(host.join("php"))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let own = etc.join("php").join(version.file_name());
-        for dir in [&etc.join("php"), &own, &own.join("cli")] {
-            fs::create_dir_all(dir)?;
-            fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+    php_extensions(host, etc)
+}
+
+/// Of PHP's settings only the lines that load its extensions: others in these files may hold passwords and licence keys.
+fn php_extensions(host: &Path, etc: &Path) -> io::Result<()> {
+    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+    for version in entries(&host.join("php")) {
+        let place = Path::new("php")
+            .join(version.file_name())
+            .join("cli/conf.d");
+        fs::create_dir_all(etc.join(&place))?;
+        for dir in place.ancestors().take(4) {
+            fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
         }
-        for name in ["mods-available", "cli/conf.d"] {
-            copy(&version.path().join(name), &own.join(name), &mut left);
+        for file in entries(&host.join(&place)) {
+            let text = fs::read_to_string(file.path()).unwrap_or_default();
+            let loads = |line: &&str| {
+                let key = line.split('=').next().unwrap_or_default();
+                ["extension", "zend_extension"].contains(&key.trim())
+            };
+            let own = etc.join(&place).join(file.file_name());
+            fs::write(
+                &own,
+                text.split_inclusive('\n').filter(loads).collect::<String>(),
+            )?;
+            fs::set_permissions(own, fs::Permissions::from_mode(0o644))?;
         }
     }
     Ok(())
@@ -198,5 +209,22 @@ fn copy_content(from: &Path, to: &Path, left: &mut usize) {
                 Err(_) => copy_content(&from, &to, left),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn php_loads_its_extensions_without_their_keys() {
+        let (host, etc) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (name, real) = ("php/8.2/cli/conf.d/20-a.ini", host.path().join("a.ini"));
+        fs::create_dir_all(host.path().join("php/8.2/cli/conf.d")).unwrap();
+        fs::write(&real, "; a\nextension = a.so\na.license=secret\n").unwrap();
+        symlink(real, host.path().join(name)).unwrap();
+        php_extensions(host.path(), etc.path()).unwrap();
+        let own = fs::read_to_string(etc.path().join(name)).unwrap();
+        assert_eq!(own, "extension = a.so\n");
     }
 }

@@ -34,7 +34,7 @@ pub enum Lane {
     Spare,
     /// The first of three side by side, which wait most of the time: for leases, elections and networks.
     First,
-    /// The second, and the longest; its last groups leave the processors to the machines.
+    /// The second; its last groups leave the processors to the machines.
     Second,
     /// The third.
     Third,

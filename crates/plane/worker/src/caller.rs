@@ -133,7 +133,7 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
     let own = |name: &str| std::env::var(name).ok();
     let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
     if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(own("PATH")) {
-        path.1 = from_anywhere("PATH", crate::version_files::without_mise(&own));
+        path.1 = from_anywhere("PATH", crate::version_files::resolve_mise_shims(&own));
     }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);

@@ -139,7 +139,7 @@ async fn until(moment: Option<Instant>) {
     }
 }
 
-fn directory(path: &Path, e: std::io::Error) -> WorkerError {
+fn directory_error(path: &Path, e: std::io::Error) -> WorkerError {
     WorkerError::Directory(path.display().to_string(), e)
 }
 
@@ -150,11 +150,11 @@ fn make_directories(config: &Config) -> Result<(), WorkerError> {
             .and_then(|()| crate::scratch::make_own(&path))
             .and_then(|()| each_apart(&path))
             .and_then(|()| point!("worker.dirs.after_make"))
-            .map_err(|e| directory(&path, e))?;
+            .map_err(|e| directory_error(&path, e))?;
     }
     if config.passes_own_env {
         crate::version_files::link_into(&config.data_dir)
-            .map_err(|e| directory(&config.data_dir, e))?;
+            .map_err(|e| directory_error(&config.data_dir, e))?;
     }
     Ok(())
 }
@@ -187,10 +187,10 @@ impl Worker {
         let table = config.data_dir.join("sandboxes");
         let table = Table::load(&table).map_err(|e| match e.kind() {
             io::ErrorKind::InvalidData => WorkerError::Damaged(e),
-            _ => directory(&table, e),
+            _ => directory_error(&table, e),
         })?;
         let spares = config.data_dir.join("spares");
-        let spares = Spares::open(spares.clone()).map_err(|e| directory(&spares, e))?;
+        let spares = Spares::open(spares.clone()).map_err(|e| directory_error(&spares, e))?;
         let _then_only_fullness_is_seen =
             std::fs::File::create(config.data_dir.join(facts::WRITABLE));
         let meter = Meter::new(
@@ -229,7 +229,7 @@ impl Worker {
         };
         worker
             .remove_leftovers(&observed)
-            .map_err(|e| directory(&worker.shared.config.data_dir, e))?;
+            .map_err(|e| directory_error(&worker.shared.config.data_dir, e))?;
         Ok(worker)
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn link_into(above_tasks: &Path) -> std::io::Result<()> {
 
 /// This process's `PATH` with the programs that mise has chosen here, in place of its shims: it trusts a project's files by their paths,
 /// and would take no link to them. Where it does not answer, the shims stay and say why.
-pub(crate) fn without_mise(own_path: &str) -> String {
+pub(crate) fn resolve_mise_shims(own_path: &str) -> String {
     static CHOSEN: OnceLock<Option<String>> = OnceLock::new();
     let resolved = own_path.split(':').map(|folder| {
         let is_shims = Path::new(folder).ends_with("mise/shims");

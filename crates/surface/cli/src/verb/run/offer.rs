@@ -32,7 +32,7 @@ fn private(path: &PathBuf) -> std::io::Result<File> {
 }
 
 /// This process's loopback: which start of which machine, and which network namespace.
-fn network() -> String {
+fn network_identity() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let namespace = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
     format!("{}/{}", boot.trim(), namespace.display())
@@ -46,7 +46,11 @@ impl Home {
             readers: self.dir.join("readers"),
         };
         let system = rustix::system::uname();
-        let place = format!("{} {}", network(), system.nodename().to_string_lossy());
+        let place = format!(
+            "{} {}",
+            network_identity(),
+            system.nodename().to_string_lossy()
+        );
         let _ = std::fs::write(self.dir.join("place"), place);
         // Under its name it is whole.
         let beside = self.dir.join("api.part");
@@ -71,7 +75,7 @@ impl Home {
         self.address().filter(|_| self.is_locked())?;
         let text = std::fs::read_to_string(self.dir.join("place")).ok()?;
         let (theirs, host) = text.split_once(' ')?;
-        (theirs != network()).then(|| host.to_owned())
+        (theirs != network_identity()).then(|| host.to_owned())
     }
 
     /// Address and token that were written last.

@@ -87,6 +87,8 @@ verdict "verbs of prismctl run after the image's name" docker run --rm --network
 verdict "so they do after its flags" docker run --rm --network none prism-checks:image --timeout 5s -v -ojson run -- true
 verdict "accounts of the image each have their runs" docker run --rm --network none prism-checks:image sh -ec '
     prismctl run -- true; setpriv --reuid 1000 --regid 1000 --clear-groups env HOME=/ prismctl run -- true'
+verdict "a run needs no place on a volume that it cannot write" \
+    docker run --rm --network none -u 1000 -v "$run/context:/var/lib/prism:ro" prism-checks:image run -- true
 verdict "a script that may not be run is told why" docker run --rm --network none --read-only -u 1000 --tmpfs /tmp -w /tmp -e XDG_STATE_HOME=/tmp \
     prism-checks:image sh -c 'echo true > s.sh; chmod +x s.sh; prismctl run --file s.sh -- sh -c "./s.sh; exit" 2>&1 | grep noexec'
 verdict "input that is piped into a container reaches the task" sh -c '

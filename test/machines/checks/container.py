@@ -78,6 +78,8 @@ def relative():
 @check("a volume covers what was sent for its place, and nothing beneath another volume", PLAIN)
 def covers():
     run("mkdir -p sent/out/deep; touch sent/out/deep/kept")
+    said = run("mkdir sent/empty; prismctl run --local --file sent -- true")
+    assert "sent/empty; they are empty" in said, said
     run("prismctl run --local --file sent --volume sent/out:sent/out -- touch sent/out/new; test -e sent/out/new")
     run("prismctl run --local --volume sent/out:out --volume sent:out/deep -- true; test -e sent/out/deep/kept")
 
@@ -121,6 +123,13 @@ def data_in_usr():
     run("mkdir -p /usr/local/var/beside")
     said = run("XDG_STATE_HOME=/usr/local/var prismctl run --local -- 'find /usr/local/var -mindepth 1' 2> /dev/null; rm -r /usr/local/var")
     assert "/beside" in said and "/prism/" not in said, said
+
+
+@check("a task is shown settings in /etc and secrets in /run, also where it has a link", OPEN)
+def settings_and_secrets():
+    shown = "--volume told:/etc/tool/conf:ro --volume told:/etc/os-release:ro --volume told:/var/run/secrets/key:ro"
+    task = "cat /etc/tool/conf /etc/os-release /run/secrets/key"
+    same(run(f"echo 1 > told; prismctl run --local {shown} -- {task} 2> /dev/null"), "1\n1\n1\n", "what is shown")
 
 
 @check("the files of a ConfigMap are sent once", PLAIN)

@@ -71,7 +71,12 @@ pub fn usual_config() -> Option<PathBuf> {
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
 /// with what root has written.
 pub fn state() -> Option<PathBuf> {
-    named_state().map(own_part).or_else(|| {
+    let named = named_state().map(own_part);
+    // The image's volume may be read-only or a server's. It is not left for another place once runs are kept there: they would begin anew.
+    let is_of_use = |dir: &PathBuf| {
+        told("XDG_STATE_HOME").is_some() || is_writable(dir) || dir.join("run").exists()
+    };
+    named.filter(is_of_use).or_else(|| {
         let state = home(".local/state")?;
         let own = rustix::process::geteuid();
         match own.is_root() {

@@ -158,7 +158,7 @@ fn files_beneath(
     named: &BTreeSet<String>,
 ) -> Result<Vec<String>, String> {
     const LEFT_OUT: &[&str] = &[".git", ".venv", "__pycache__", "node_modules"];
-    let (mut files, mut left_out) = (Vec::new(), Vec::new());
+    let (mut files, mut left_out, mut empty) = (Vec::new(), Vec::new(), Vec::new());
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(directory.join(&folder)).map_err(|e| e.to_string())? {
@@ -180,6 +180,8 @@ fn files_beneath(
                 // It comes by its own name, or is there already.
             } else if LEFT_OUT.contains(&name) {
                 left_out.push(path);
+            } else if std::fs::read_dir(&at).is_ok_and(|mut all| all.next().is_none()) {
+                empty.push(path);
             } else {
                 folders.push(path);
             }
@@ -191,15 +193,12 @@ fn files_beneath(
             }
         }
     }
-    if !left_out.is_empty() {
-        left_out.sort();
-        // Whoever reads nothing there has lost nothing by it.
-        let _ = writeln!(
-            std::io::stderr(),
-            "not sent with {folder}: {}; name them in files to send them too",
-            left_out.join(", ")
-        );
-    }
+    tell_unsent(folder, left_out, "name them in files to send them too");
+    tell_unsent(
+        folder,
+        empty,
+        "they are empty: let the task make them, or show it those for results with --volume",
+    );
     files.sort();
     match files.is_empty() {
         true => Err(format!(
@@ -207,6 +206,25 @@ fn files_beneath(
         )),
         false => Ok(files),
     }
+}
+
+fn tell_unsent(folder: &str, mut paths: Vec<String>, why: &str) {
+    const NAMED: usize = 10;
+    if paths.is_empty() {
+        return;
+    }
+    paths.sort();
+    let more = match paths.len().saturating_sub(NAMED) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    paths.truncate(NAMED);
+    let paths = paths.join(", ");
+    // Whoever reads nothing there has lost nothing by it.
+    let _ = writeln!(
+        std::io::stderr(),
+        "not sent with {folder}: {paths}{more}; {why}"
+    );
 }
 
 /// Whether a folder is one in which Kubernetes keeps the files of a ConfigMap, under a name of each pod's own. Links beside it lead to them.

@@ -10,10 +10,13 @@ const TABLE: &str =
     "a path such as data, PATH:AT or PATH:AT:ro, or a table of path, at and read_only";
 
 /// Where prism itself puts something, or the machine's programs are.
-const TAKEN: &[&str] = &["/dev", "/etc", "/proc", "/run", "/sys", "/usr"];
+const TAKEN: &[&str] = &["/dev", "/proc", "/run/prism", "/run/shm", "/sys", "/usr"];
 
 /// Where images keep their project, and people what they have installed by hand.
 const OF_PEOPLE: &[&str] = &["/usr/src/", "/usr/local/"];
+
+/// Settings and secrets are shown one by one: tasks have accounts and shared memory of their own there.
+const ONLY_IN_PARTS: &[&str] = &["/etc", "/run", "/var/run"];
 
 pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
     let Some(list) = top.get("volumes") else {
@@ -100,6 +103,11 @@ pub(super) fn place(at: &str) -> Result<String, String> {
             quoted(at)
         ));
     }
+    if ONLY_IN_PARTS.contains(&place.as_str()) {
+        return Err(format!(
+            "tasks have their own {place}: show what they need of it, such as {place}/NAME"
+        ));
+    }
     let taken = TAKEN.iter().find(|taken| {
         place == **taken
             || place
@@ -149,10 +157,12 @@ mod tests {
 
     #[test]
     fn places_that_hide_something_else_are_refused() {
-        for at in ["/", ".", "..", "/work", "/usr/lib", "/proc", "../x", "a:b"] {
+        for at in "/ . .. /work /usr/lib /proc ../x a:b /etc /run/shm/a".split(' ') {
             assert!(place(at).is_err(), "{at}");
         }
-        assert!(place("/users").is_ok() && place("/usr/src/app/out").is_ok());
+        for at in ["/users", "/usr/src/app/out", "/etc/a.conf", "/run/secrets"] {
+            assert!(place(at).is_ok(), "{at}");
+        }
         let why = seen("[data, 'x:data/y']").unwrap_err();
         assert!(why.contains("in each other"), "{why}");
     }

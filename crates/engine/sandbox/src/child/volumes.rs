@@ -81,14 +81,22 @@ pub fn show(sources: &[Source], root: &Path) -> Step<()> {
         let at = &source.volume.at;
         let named = format_args!("show {} at {}", source.volume.path.display(), at.display());
         let mut target = root.to_owned();
-        let mut parts = at.components().peekable();
+        // Everywhere the one is a link to the other.
+        let in_run = at
+            .strip_prefix("/var/run")
+            .map(|r| Path::new("run").join(r));
+        let mut parts = in_run.as_ref().unwrap_or(at).components().peekable();
         while let Some(part) = parts.next() {
             let Component::Normal(name) = part else {
                 continue;
             };
             target.push(name);
-            let is_file = parts.peek().is_none() && !source.is_folder;
-            make(&target, is_file).step(named)?;
+            let is_last = parts.peek().is_none();
+            if is_last && target.is_symlink() {
+                // Such as /etc/localtime. It goes from this run's own files only.
+                fs::remove_file(&target).step(named)?;
+            }
+            make(&target, is_last && !source.is_folder).step(named)?;
         }
         source.tree.attach(&target).step(named)?;
     }

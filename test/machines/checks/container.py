@@ -79,7 +79,9 @@ def relative():
 def covers():
     run("mkdir -p sent/out/deep; touch sent/out/deep/kept")
     said = run("mkdir sent/empty; prismctl run --local --file sent -- true")
-    assert "sent/empty; they are empty" in said, said
+    assert "--volume sent/empty:sent/empty" in said, said
+    said = run("prismctl run --local --file sent --volume sent/empty:sent/empty -- touch sent/empty/new; rm sent/empty/new")
+    assert "not sent" not in said, said
     run("prismctl run --local --file sent --volume sent/out:sent/out -- touch sent/out/new; test -e sent/out/new")
     run("prismctl run --local --volume sent/out:out --volume sent:out/deep -- true; test -e sent/out/deep/kept")
 
@@ -130,6 +132,18 @@ def settings_and_secrets():
     shown = "--volume told:/etc/tool/conf:ro --volume told:/etc/os-release:ro --volume told:/var/run/secrets/key:ro"
     task = "cat /etc/tool/conf /etc/os-release /run/secrets/key"
     same(run(f"echo 1 > told; prismctl run --local {shown} -- {task} 2> /dev/null"), "1\n1\n1\n", "what is shown")
+
+
+@check("the advice for a program and a library that are installed in /opt works", OPEN and ROOT)
+def in_opt():
+    run("""mkdir -p /opt/lint/bin /opt/lint/lib /opt/vendor; cp /bin/true /opt/lint/bin/lint; ln -s /opt/lint/bin/lint /usr/local/bin
+        printf '#!/opt/lint/bin/lint\\n' > /usr/local/bin/wrapped; chmod +x /usr/local/bin/wrapped
+        mv /usr/lib/*/libproc2.so* /opt/vendor; echo /opt/vendor > /etc/ld.so.conf.d/vendor.conf; /sbin/ldconfig""")
+    for task, folder in (("lint", "lint"), ("sh -c 'wrapped; exit'", "lint"), ("free", "vendor")):
+        volume = f"--volume /opt/{folder}:/opt/{folder}:ro"
+        said = run(f"PATH=$PATH:/usr/local/bin prismctl run --local -- {task}", status=1)
+        assert volume in " ".join(said.split()), said
+        run(f"prismctl run --local {volume} -- {task}")
 
 
 @check("the files of a ConfigMap are sent once", PLAIN)

@@ -85,7 +85,7 @@ def unkillable():
     assert "out_of_memory" in said, said
 
 
-@check("a sweep of real digits names the best beam", on="bookworm-root")
+@check("a sweep of real digits names the best beam", on="")
 def digits():
     run("prismctl example digits")
     shorter("digits/sweep.yaml")

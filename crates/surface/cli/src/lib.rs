@@ -19,6 +19,7 @@ mod output;
 mod own_node;
 mod pages;
 mod script_file;
+mod sent_folder;
 mod server;
 mod settings;
 mod several;

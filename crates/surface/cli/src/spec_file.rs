@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,7 @@ use prism_spec::{Document, Submission, Wanted, limits, parse_file};
 use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
+use crate::sent_folder::SentFolder;
 use crate::volumes;
 
 /// Reads a file; `-` is standard input, whose files are taken from the working directory.
@@ -113,19 +114,19 @@ fn resolve(
     }
     let wanted = document.wanted_files();
     let named: BTreeSet<String> = wanted.iter().map(|file| file.path.clone()).collect();
-    let mut has_folder = false;
+    let mut folders = Vec::new();
     for folder in wanted {
         if !directory.join(&folder.path).is_dir() {
             continue;
         }
-        has_folder = true;
-        let files = files_beneath(directory, &folder.path, &named).map_err(|e| {
+        let sent = SentFolder::read(directory, &folder.path, &named).map_err(|e| {
             Unresolved::File(format!(
                 "{}: cannot read {}: {e}",
                 folder.field, folder.path
             ))
         })?;
-        document.open_folder(&folder.path, &files);
+        document.open_folder(&folder.path, &sent.files);
+        folders.push(sent);
     }
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
     for wanted in document.wanted_files() {
@@ -142,6 +143,10 @@ fn resolve(
         .resolve(contents)
         .map_err(|e| Unresolved::Spec(e.to_string()))?;
     volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
+    let has_folder = !folders.is_empty();
+    for folder in folders {
+        folder.note_unsent(&submission.spec);
+    }
     // Build tools go by the times of a project. What was written in the document itself is as new as the newest file.
     if let Some(newest) = times.values().max().copied().filter(|_| has_folder) {
         let files = submission.spec.files.iter();
@@ -149,87 +154,6 @@ fn resolve(
         submission.spec.file_times = changed.collect();
     }
     Ok(submission)
-}
-
-/// All files of a folder, but for what tools keep beside a project and can make again, unless it is `named` itself.
-fn files_beneath(
-    directory: &Path,
-    folder: &str,
-    named: &BTreeSet<String>,
-) -> Result<Vec<String>, String> {
-    const LEFT_OUT: &[&str] = &[".git", ".venv", "__pycache__", "node_modules"];
-    let (mut files, mut left_out, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(directory.join(&folder)).map_err(|e| e.to_string())? {
-            let name = entry.map_err(|e| e.to_string())?.file_name();
-            let name = name
-                .to_str()
-                .ok_or_else(|| format!("the name {} is not UTF-8", name.display()))?;
-            let path = format!("{folder}/{name}");
-            let at = directory.join(&path);
-            // A link that leads nowhere is an editor's lock, or of no use elsewhere either.
-            let Ok(meta) = at.metadata() else { continue };
-            let is_loop = || {
-                let (real, above) = (at.canonicalize(), directory.join(&folder).canonicalize());
-                real.is_ok_and(|real| above.is_ok_and(|above| above.starts_with(real)))
-            };
-            if !meta.is_dir() {
-                files.push(path);
-            } else if named.contains(&path) || is_loop() || is_kubelets(&at, name) {
-                // It comes by its own name, or is there already.
-            } else if LEFT_OUT.contains(&name) {
-                left_out.push(path);
-            } else if std::fs::read_dir(&at).is_ok_and(|mut all| all.next().is_none()) {
-                empty.push(path);
-            } else {
-                folders.push(path);
-            }
-            if files.len() > limits::FILES_MAX {
-                let most = limits::FILES_MAX;
-                return Err(format!(
-                    "it has more than {most} files: name those that the job needs, show the folder with `volumes`, or put it into an image"
-                ));
-            }
-        }
-    }
-    tell_unsent(folder, left_out, "name them in files to send them too");
-    tell_unsent(
-        folder,
-        empty,
-        "they are empty: let the task make them, or show it those for results with --volume",
-    );
-    files.sort();
-    match files.is_empty() {
-        true => Err(format!(
-            "it has no files; to let tasks write there, show it to them: --volume {folder} (`volumes` in a job file)"
-        )),
-        false => Ok(files),
-    }
-}
-
-fn tell_unsent(folder: &str, mut paths: Vec<String>, why: &str) {
-    const NAMED: usize = 10;
-    if paths.is_empty() {
-        return;
-    }
-    paths.sort();
-    let more = match paths.len().saturating_sub(NAMED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    paths.truncate(NAMED);
-    let paths = paths.join(", ");
-    // Whoever reads nothing there has lost nothing by it.
-    let _ = writeln!(
-        std::io::stderr(),
-        "not sent with {folder}: {paths}{more}; {why}"
-    );
-}
-
-/// Whether a folder is one in which Kubernetes keeps the files of a ConfigMap, under a name of each pod's own. Links beside it lead to them.
-fn is_kubelets(folder: &Path, name: &str) -> bool {
-    name.starts_with("..") && folder.with_file_name("..data").is_symlink()
 }
 
 type Found = ((u32, Vec<u8>), TimeMs);

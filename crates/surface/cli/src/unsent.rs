@@ -148,9 +148,10 @@ impl Origin {
 
     /// How a folder is shown to tasks itself.
     fn volume(&self, folder: &str) -> String {
+        let volume = volumes::in_place(folder);
         match self.has_file {
-            Some(true) => format!("volumes: [{folder}]"),
-            _ => format!("--volume {}", quoted(folder)),
+            Some(true) => format!("volumes: [{volume}]"),
+            _ => format!("--volume {}", quoted(&volume)),
         }
     }
 

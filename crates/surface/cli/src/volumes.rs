@@ -27,12 +27,54 @@ fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
     if real.is_err() && volume.path.starts_with('/') {
         return Ok(volume.path.clone());
     }
+    // Tasks know it by this name, wherever its links lead.
+    if Path::new(&volume.path) == Path::new(&volume.at) {
+        return Ok(volume.at.clone());
+    }
     let real = real.map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound => format!("{e}; a folder for results has to be made first"),
         _ => e.to_string(),
     })?;
-    let text = real.into_os_string().into_string();
+    let text = lasting(&real).into_os_string().into_string();
     text.map_err(|name| format!("the name {} is not UTF-8", name.display()))
+}
+
+/// The link by which Kubernetes names the present files of a ConfigMap or secret.
+const KUBELETS_LINK: &str = "..data";
+
+/// Whether it is a folder in which Kubernetes keeps such files until they change. Links beside it lead to them.
+pub fn is_kubelets(folder: &Path) -> bool {
+    let name = folder.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| name.starts_with(".."))
+        && folder.with_file_name(KUBELETS_LINK).is_symlink()
+}
+
+/// The same path by a name that holds after such a change.
+fn lasting(real: &Path) -> PathBuf {
+    let mut path = PathBuf::new();
+    for part in real {
+        path.push(part);
+        if is_kubelets(&path) {
+            path.set_file_name(KUBELETS_LINK);
+        }
+    }
+    path
+}
+
+/// The volume that a path without links lies in, and the rest of that path.
+fn showing<'a>(spec: &'a JobSpec, real: &'a Path) -> Option<(&'a VolumeSpec, &'a Path)> {
+    spec.volumes.iter().find_map(|volume| {
+        let top = Path::new(&volume.path).canonicalize().ok()?;
+        Some((volume, real.strip_prefix(top).ok()?))
+    })
+}
+
+/// How a volume is written that tasks find by the same relative path.
+pub fn in_place(folder: &str) -> String {
+    match folder.contains('/') {
+        true => format!("{folder}:{folder}"),
+        false => folder.to_owned(),
+    }
 }
 
 /// Refuses volumes that this machine lacks, for a job that is to run on it.
@@ -51,22 +93,16 @@ pub fn shows(spec: &JobSpec, file: &Path) -> bool {
     let folder = file.parent().filter(|f| !f.as_os_str().is_empty());
     let real = folder.unwrap_or(Path::new(".")).canonicalize();
     let name = file.file_name().unwrap_or_default();
-    real.is_ok_and(|real| {
-        let at = real.join(name);
-        spec.volumes
-            .iter()
-            .any(|volume| at.starts_with(&volume.path))
-    })
+    real.is_ok_and(|real| showing(spec, &real.join(name)).is_some())
 }
 
 /// Why tasks do not find `path` of this folder under that name, though it is in a folder that they are shown.
 pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
-    let shown = |real: &Path| spec.volumes.iter().find(|v| real.starts_with(&v.path));
     let mut real = folder.canonicalize().ok()?;
     for part in Path::new(path) {
         real.push(part);
         let leads = std::fs::read_link(&real).ok().filter(|to| to.is_absolute());
-        if let Some(to) = leads.filter(|_| shown(&real).is_some()) {
+        if let Some(to) = leads.filter(|_| showing(spec, &real).is_some()) {
             return Some(format!(
                 "{} is a link to {}, which tasks see under another name: make it a relative link, or show the folder at its own path",
                 real.display(),
@@ -75,10 +111,9 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
         }
         real = real.canonicalize().ok()?;
     }
-    let volume = shown(&real)?;
-    let seen = match real.strip_prefix(&volume.path).ok()? {
-        whole if whole.as_os_str().is_empty() => PathBuf::from(&volume.at),
-        within => Path::new(&volume.at).join(within),
+    let seen = match showing(spec, &real)? {
+        (volume, whole) if whole.as_os_str().is_empty() => PathBuf::from(&volume.at),
+        (volume, within) => Path::new(&volume.at).join(within),
     };
     (seen != Path::new(TASK_DIR).join(path))
         .then(|| format!("{path} is shown to tasks as {}", seen.display()))
@@ -87,6 +122,27 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_of_a_config_map_keeps_its_name_when_it_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let top = dir.path().canonicalize().unwrap();
+        std::fs::create_dir(top.join("..2026_1")).unwrap();
+        std::fs::write(top.join("..2026_1/a"), "").unwrap();
+        std::os::unix::fs::symlink("..2026_1", top.join("..data")).unwrap();
+        std::os::unix::fs::symlink("..data/a", top.join("a")).unwrap();
+        let own = top.join("a").display().to_string();
+        let found = |at: &str| {
+            let volume = VolumeSpec {
+                path: own.clone(),
+                at: at.to_owned(),
+                read_only: true,
+            };
+            PathBuf::from(find(&volume, &top).unwrap())
+        };
+        assert_eq!(found("/work/a"), top.join("..data/a"));
+        assert_eq!(found(&own), top.join("a"));
+    }
 
     #[test]
     fn what_tasks_see_under_another_name_is_told() {

@@ -1,7 +1,8 @@
 //! What a task lacks for being in a sandbox: the machine's files, programs and network.
 
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prism_sandbox::IDS;
 use prism_spec::{ImageRef, JobSpec};
@@ -96,6 +97,12 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
              (`volumes` in a job file), or run the job with --isolation none (`isolation: none`); a server allows both with --allow-plain"
         ));
     }
+    if let Some(folder) = library_folder(message) {
+        let volume = quoted(&format!("{folder}:{folder}:ro"));
+        return Some(format!(
+            "a task sees only /usr, and this machine has that library in {folder}: show it with --volume {volume}"
+        ));
+    }
     if let Some(program) = not_found(message)
         .and_then(|name| of_shell(name, &std::env::var_os("PATH").unwrap_or_default()))
     {
@@ -111,29 +118,53 @@ None => "a task sees this machine's own /usr and the files sent with it, and no 
 })
 }
 
+/// Whether a sandbox has that path of the machine.
+fn is_seen(path: &Path) -> bool {
+    let seen = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
+    seen.iter().any(|top| path.starts_with(top))
+}
+
+/// Where `ldconfig` has found a library that a task did not.
+fn library_folder(message: &str) -> Option<String> {
+    let (before, _) = message.split_once(": cannot open shared object file")?;
+    let name = before.rsplit(ends_path).next()?;
+    let cache = std::fs::read("/etc/ld.so.cache").ok()?;
+    let mut paths = cache
+        .split(|byte| *byte == 0)
+        .filter_map(|text| std::str::from_utf8(text).ok())
+        .map(Path::new);
+    let found = paths.find(|path| path.is_absolute() && path.ends_with(name) && !is_seen(path))?;
+    Some(found.parent()?.to_str()?.to_owned())
+}
+
+/// The program that a script's first line names.
+fn interpreter(script: &Path) -> Option<PathBuf> {
+    let mut first = Vec::new();
+    let file = std::fs::File::open(script).ok()?;
+    file.take(256).read_to_end(&mut first).ok()?;
+    let line = String::from_utf8_lossy(first.strip_prefix(b"#!")?);
+    line.split_whitespace().next().map(PathBuf::from)
+}
+
 fn shown_to_tasks(program: &Path) -> String {
     let shown = program.display();
-    if program
-        .canonicalize()
-        .is_ok_and(|real| real.starts_with("/usr"))
-        && program.starts_with("/usr")
-    {
+    // Each may be a link: pipx makes them to its programs, and the Python of a virtual environment is one to that of uv, pyenv or conda.
+    let needed = [Some(program.to_owned()), interpreter(program)];
+    let needed = needed.into_iter().flatten();
+    let needed = needed.flat_map(|path| [Some(path.clone()), path.canonicalize().ok()]);
+    let mut volumes = Vec::new();
+    for path in needed.flatten().filter(|path| !is_seen(path)) {
+        let volume = volume_with(&path);
+        if !volumes.contains(&volume) {
+            volumes.push(volume);
+        }
+    }
+    if volumes.is_empty() {
         return format!(
             "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
         );
     }
-    let mut volumes = volume_with(program);
-    // The Python of a virtual environment is a link, to that of uv, pyenv or conda.
-    let real = program
-        .canonicalize()
-        .ok()
-        .filter(|real| !real.starts_with("/usr"));
-    if let Some(other) = real
-        .map(|real| volume_with(&real))
-        .filter(|other| *other != volumes)
-    {
-        volumes = format!("{volumes} {other}");
-    }
+    let volumes = volumes.join(" ");
     format!(
         "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
     )

@@ -90,7 +90,9 @@ pub fn says(message: &str, one_of: &[&str]) -> bool {
 /// The program that Prism or a shell did not find.
 pub fn not_found(message: &str) -> Option<&str> {
     if let Some((_, rest)) = message.split_once("program not found: ") {
-        return rest.split(';').next();
+        // It may be what a link leads to, or what a script's first line names.
+        let name = rest.split(';').next()?.split(", which ").next()?;
+        return name.rsplit(" is a link to ").next();
     }
     let (before, _) = message
         .split_once(": command not found")

@@ -2,8 +2,11 @@
 //! libraries are found where they are for that person, unless the job says where.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use prism_spec::{TASK_DIR, TASK_PATH};
+
+use crate::version_files::resolve_mise_shims;
 
 /// Variables that say who this is, where programs and libraries are, which GPUs are theirs, and how the network is reached.
 const PASSED_ON: &[&str] = &[
@@ -128,13 +131,15 @@ fn of_machine(path: String) -> String {
     }
 }
 
-/// A task's variables with those of this process.
-pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
+/// This process's `PATH`, as tasks get it.
+static PATH: LazyLock<Option<String>> = LazyLock::new(|| {
+    let own = std::env::var("PATH").ok()?;
+    Some(from_anywhere("PATH", resolve_mise_shims(&own)))
+});
+
+/// Its other variables that they get; of two with one name the first holds.
+static OTHERS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let own = |name: &str| std::env::var(name).ok();
-    let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
-    if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(own("PATH")) {
-        path.1 = from_anywhere("PATH", crate::version_files::resolve_mise_shims(&own));
-    }
     let in_home = |folder: &str| {
         let path = Path::new(&own("HOME")?).join(folder);
         path.is_dir().then(|| path.display().to_string())
@@ -148,9 +153,20 @@ pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String
         .iter()
         .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
     let libraries = own("HOME").map(|home| libraries_in(Path::new(&home)));
-    for (name, value) in said.chain(defaults).chain(libraries.into_iter().flatten()) {
-        if let Some(value) = value.filter(|_| env.iter().all(|(set, _)| set != name)) {
-            env.push((name.to_owned(), from_anywhere(name, value)));
+    let all = said.chain(defaults).chain(libraries.into_iter().flatten());
+    all.filter_map(|(name, value)| Some((name.to_owned(), from_anywhere(name, value?))))
+        .collect()
+});
+
+/// A task's variables with those of this process.
+pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
+    let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
+    if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(PATH.as_ref()) {
+        path.1.clone_from(own);
+    }
+    for (name, value) in OTHERS.iter() {
+        if env.iter().all(|(set, _)| set != name) {
+            env.push((name.clone(), value.clone()));
         }
     }
     env

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 const NAMES: &[&str] = &[
     ".go-version",
@@ -39,11 +38,10 @@ pub(crate) fn link_into(above_tasks: &Path) -> std::io::Result<()> {
 /// This process's `PATH` with the programs that mise has chosen here, in place of its shims: it trusts a project's files by their paths,
 /// and would take no link to them. Where it does not answer, the shims stay and say why.
 pub(crate) fn resolve_mise_shims(own_path: &str) -> String {
-    static CHOSEN: OnceLock<Option<String>> = OnceLock::new();
     let resolved = own_path.split(':').map(|folder| {
         let is_shims = Path::new(folder).ends_with("mise/shims");
-        let chosen = is_shims.then(|| CHOSEN.get_or_init(|| chosen_by_mise(folder)));
-        chosen.and_then(Option::as_deref).unwrap_or(folder)
+        let chosen = is_shims.then(|| chosen_by_mise(folder));
+        chosen.flatten().unwrap_or_else(|| folder.to_owned())
     });
     resolved.collect::<Vec<_>>().join(":")
 }

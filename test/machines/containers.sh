@@ -141,13 +141,13 @@ for isolation in sandbox none; do
         prismctl run --isolation $isolation -- 'head -c 1G /dev/zero > all' 2>&1 | grep 'No space left' && prismctl run -- true"
 done
 follows() {
-    client=$(docker run -d --network "container:$server" -e PRISM_API=https://127.0.0.1:8008 -e "PRISM_TOKEN=$(docker exec "$server" cat /var/lib/prism/server/token)" \
+    client=$(docker run -d --stop-signal QUIT --network "container:$server" -e PRISM_API=https://127.0.0.1:8008 -e "PRISM_TOKEN=$(docker exec "$server" cat /var/lib/prism/server/token)" \
         -e "PRISM_PIN=$(docker exec "$server" sh -c 'grep ^pin ~/.config/prism/contexts.toml' | cut -d '"' -f 2)" prism-checks:image events --follow)
     timeout 60 sh -c "until docker logs $client | grep -q job; do sleep 0.2; done"
     docker stop "$client" > /dev/null
     docker inspect --format '{{.State.ExitCode}}' "$client" | grep -x 143 && docker rm -v "$client"
 }
-verdict "a command that is its container's first process ends when it is asked to" follows
+verdict "a command that is its container's first process ends when it is asked to, also by SIGQUIT" follows
 install -d -o 1234567 -g 1234567 -m 750 "$run/large"
 verdict "root runs work from a folder of a large id" docker run --rm --network none --security-opt seccomp=unconfined -v "$run/large:/var/lib/prism" \
     prism-checks:image sh -ec 'prismctl run --disk 10Mi --file /etc/hostname -- true

@@ -146,6 +146,22 @@ def in_opt():
         run(f"prismctl run --local {volume} -- {task}")
 
 
+@check("what a task writes to a volume by its path on the machine is kept")
+def own_path():
+    run("mkdir kept; prismctl run --local --volume $PWD/kept -- \"mkdir -p $PWD/kept/a; touch $PWD/kept/a/new\"; test -e kept/a/new")
+    if OPEN:
+        run("prismctl run --local --volume kept:kept:ro -- touch $PWD/kept/other", status=1)
+
+
+@check("the advice for an editable package works", OPEN)
+def editable():
+    run("""mkdir -p code env/bin; touch code/own.py; ln -s /usr/bin/python3 env/bin/python; echo 'home = /usr/bin' > env/pyvenv.cfg
+        site=$(env/bin/python -c 'import site; print(site.getsitepackages()[0])'); mkdir -p $site; echo $PWD/code > $site/own.pth""")
+    task = "prismctl run --local --volume env {} -- env/bin/python -c 'import own'"
+    volume = re.search(r"--volume \S+", " ".join(run(task.format(""), status=1).split()))
+    run(task.format(volume[0]))
+
+
 @check("the files of a ConfigMap are sent once", PLAIN)
 def config_map():
     run("mkdir -p map/..2026_01 && touch map/..2026_01/a && ln -s ..2026_01 map/..data && ln -s ..data/a map/a")

@@ -49,6 +49,9 @@ fn until_over(child: u32, awaited: &libc::sigset_t) -> i32 {
         // A key of the terminal has reached the child too, and a second Ctrl-C means more than one.
         let was_typed = info.si_code == libc::SI_KERNEL && signal != libc::SIGHUP;
         if PASSED_ON.contains(&signal) && !was_typed {
+            // Images that are built on nginx or php-fpm are stopped by SIGQUIT, and mean an end in order.
+            let is_stop = signal == libc::SIGQUIT;
+            let signal = if is_stop { libc::SIGTERM } else { signal };
             let _it_is_over = process::kill(child.cast_signed(), signal);
         }
     }

@@ -9,8 +9,8 @@ use prism_spec::{JobSpec, limits};
 use crate::output::text::quoted;
 use crate::volumes::{in_place, is_kubelets};
 
-/// What tools keep beside a project and can make again.
-const LEFT_OUT: &[&str] = &[".git", ".venv", "__pycache__", "node_modules"];
+/// What tools keep beside a project and can make again, and a file system in its top folder.
+const LEFT_OUT: &[&str] = &[".git", ".venv", "__pycache__", "lost+found", "node_modules"];
 /// Most folders that a note names.
 const NAMED: usize = 10;
 
@@ -36,8 +36,12 @@ impl SentFolder {
         };
         let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
-            for entry in std::fs::read_dir(directory.join(&folder)).map_err(|e| e.to_string())? {
-                let name = entry.map_err(|e| e.to_string())?.file_name();
+            let unread = |e: std::io::Error| match folder == found.name {
+                true => e.to_string(),
+                false => format!("{folder}: {e}"),
+            };
+            for entry in std::fs::read_dir(directory.join(&folder)).map_err(unread)? {
+                let name = entry.map_err(unread)?.file_name();
                 let name = name
                     .to_str()
                     .ok_or_else(|| format!("the name {} is not UTF-8", name.display()))?;

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec};
 
+use crate::output::text::quoted;
+
 /// Makes their paths absolute; those in a file begin at its `directory`.
 ///
 /// # Errors
@@ -101,15 +103,33 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
     let mut real = folder.canonicalize().ok()?;
     for part in Path::new(path) {
         real.push(part);
-        let leads = std::fs::read_link(&real).ok().filter(|to| to.is_absolute());
+        let next = real.canonicalize().ok()?;
+        let leads = std::fs::read_link(&real).ok();
         if let Some(to) = leads.filter(|_| showing(spec, &real).is_some()) {
-            return Some(format!(
-                "{} is a link to {}, which tasks see under another name: make it a relative link, or show the folder at its own path",
-                real.display(),
-                to.display()
-            ));
+            let link = format!("{} is a link to {}", real.display(), to.display());
+            if showing(spec, &next).is_none() {
+                // Its neighbours are most likely linked to as well.
+                let folder = next
+                    .parent()
+                    .filter(|up| next.is_file() && up.parent().is_some());
+                let folder = folder.unwrap_or(&next).display();
+                let volume = quoted(&format!("{folder}:{folder}:ro"));
+                let more = if to.is_absolute() {
+                    ""
+                } else {
+                    ", and name the link by its whole path"
+                };
+                return Some(format!(
+                    "{link}, which is in no volume: add --volume {volume}{more}"
+                ));
+            }
+            if to.is_absolute() {
+                return Some(format!(
+                    "{link}, which tasks see under another name: make it a relative link, or show the folder at its own path"
+                ));
+            }
         }
-        real = real.canonicalize().ok()?;
+        real = next;
     }
     let seen = match showing(spec, &real)? {
         (volume, whole) if whole.as_os_str().is_empty() => PathBuf::from(&volume.at),
@@ -158,6 +178,9 @@ mod tests {
         let told = |path: &str| missed(&job.spec, dir.path(), path).unwrap_or_default();
         assert!(told("data/day/n.csv").ends_with("as /d/day/n.csv"));
         assert!(told("data/today/n.csv").contains("relative link"));
+        std::fs::create_dir(at("far")).unwrap();
+        std::os::unix::fs::symlink(at("far"), at("data/far")).unwrap();
+        assert!(told("data/far").ends_with("/far:ro"));
         assert!(shows(&job.spec, &at("data/day/n.csv")) && !shows(&job.spec, &at("n.csv")));
     }
 }

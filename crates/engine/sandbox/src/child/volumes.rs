@@ -3,11 +3,12 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
 use prism_sys::mounts::{self, Tree};
 
+use super::program::DEFAULT_DIRECTORY;
 use super::{Context, Named, Place, Step};
 use crate::owners::Owners;
 use crate::slots::IDS;
@@ -77,30 +78,64 @@ fn unwritable(volume: &Volume, why: &str) -> String {
 
 /// Mounts them in the root that is being built at `root`, over places that are made for them.
 pub fn show(sources: &[Source], root: &Path) -> Step<()> {
+    let mut places = Vec::new();
     for source in sources {
         let at = &source.volume.at;
         let named = format_args!("show {} at {}", source.volume.path.display(), at.display());
-        let mut target = root.to_owned();
-        // Everywhere the one is a link to the other.
-        let in_run = at
-            .strip_prefix("/var/run")
-            .map(|r| Path::new("run").join(r));
-        let mut parts = in_run.as_ref().unwrap_or(at).components().peekable();
-        while let Some(part) = parts.next() {
-            let Component::Normal(name) = part else {
-                continue;
-            };
-            target.push(name);
-            let is_last = parts.peek().is_none();
-            if is_last && target.is_symlink() {
-                // Such as /etc/localtime. It goes from this run's own files only.
-                fs::remove_file(&target).step(named)?;
-            }
-            make(&target, is_last && !source.is_folder).step(named)?;
-        }
+        let target = make_place(root, at, source.is_folder).step(named)?;
         source.tree.attach(&target).step(named)?;
+        places.push(target);
+    }
+    for (source, first) in sources.iter().zip(places) {
+        let own = &source.volume.path;
+        if source.volume.at.starts_with(DEFAULT_DIRECTORY) && is_free(root, own, sources) {
+            // Where it cannot be, it is not promised.
+            let _ = make_place(root, own, source.is_folder).and_then(|second| {
+                let flags = libc::MS_BIND | libc::MS_REC;
+                mounts::mount(&first.to_string_lossy(), &second, "", flags, "")
+            });
+        }
     }
     Ok(())
+}
+
+/// Whether a volume can be seen at its own path too, as a plain process sees it: what a script writes there would else go with the task.
+fn is_free(root: &Path, own: &Path, sources: &[Source]) -> bool {
+    const OF_TASK: &[&str] = &["/dev", "/proc", "/run", "/sys", DEFAULT_DIRECTORY];
+    const WRITTEN_BY_ALL: &[&str] = &["/root", "/tmp", "/var/tmp"];
+    let there = root.join(own.strip_prefix("/").unwrap_or(own));
+    let hides_nothing = match fs::symlink_metadata(&there) {
+        Ok(meta) => meta.is_dir() && fs::read_dir(&there).is_ok_and(|mut all| all.next().is_none()),
+        Err(e) => e.kind() == io::ErrorKind::NotFound,
+    };
+    hides_nothing
+        && !OF_TASK.iter().any(|taken| own.starts_with(taken))
+        && !WRITTEN_BY_ALL.iter().any(|taken| own == Path::new(taken))
+        // A place in another volume would be made on the machine.
+        && !sources.iter().any(|other| own.starts_with(&other.volume.at))
+}
+
+/// Makes what is missing of a path in the root, and answers where that is.
+fn make_place(root: &Path, at: &Path, is_folder: bool) -> io::Result<PathBuf> {
+    let mut target = root.to_owned();
+    // Everywhere the one is a link to the other.
+    let in_run = at
+        .strip_prefix("/var/run")
+        .map(|r| Path::new("run").join(r));
+    let mut parts = in_run.as_deref().unwrap_or(at).components().peekable();
+    while let Some(part) = parts.next() {
+        let Component::Normal(name) = part else {
+            continue;
+        };
+        target.push(name);
+        let is_last = parts.peek().is_none();
+        if is_last && target.is_symlink() {
+            // Such as /etc/localtime. It goes from this run's own files only.
+            fs::remove_file(&target)?;
+        }
+        make(&target, is_last && !is_folder)?;
+    }
+    Ok(target)
 }
 
 /// Makes a place, unless it is there. A link of an image could lead anywhere.

@@ -110,12 +110,18 @@ impl Place {
     }
 
     pub(super) fn commit(self) -> io::Result<()> {
-        Ok(at::renameat(
-            &self.dir,
-            self.newest(),
-            &self.dir,
-            &self.name,
-        )?)
+        let moved = at::renameat(&self.dir, self.newest(), &self.dir, &self.name);
+        moved.map_err(|e| {
+            let why = match e {
+                Errno::BUSY => "it is a mount",
+                Errno::PERM if self.stat().is_some() => "it is a mount, or another account's",
+                _ => return e.into(),
+            };
+            let text = format!(
+                "a copy takes the place of the file that is there, and {why}: copy it into a folder, or write `cp BOX:FILE - > FILE`"
+            );
+            io::Error::new(e.kind(), text)
+        })
     }
 }
 

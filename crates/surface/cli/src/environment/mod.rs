@@ -1,5 +1,6 @@
 //! Hints for those whose task lacked what their own shell has: files, packages and programs of this machine, its memory, its network.
 
+mod installed;
 mod sandbox;
 mod shell;
 mod words;

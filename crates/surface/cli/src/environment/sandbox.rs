@@ -1,17 +1,18 @@
 //! What a task lacks for being in a sandbox: the machine's files, programs and network.
 
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use prism_sandbox::IDS;
 use prism_spec::{ImageRef, JobSpec};
 
+use super::installed::{editable_sources, library_folder, shown_to_tasks};
 use super::shell::of_shell;
 use super::words::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
 use crate::output::Out;
 use crate::output::text::quoted;
 use crate::unsent::{NO_FILE, ends_path};
+use crate::volumes;
 
 /// What only a sandbox lacks.
 pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
@@ -40,9 +41,42 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .into_iter()
         .filter_map(|name| std::env::var(name).ok())
         .find(|path| !path.is_empty());
-    if let Some(hint) = message.and_then(|message| hint(message, activated.as_deref())) {
+    let of_shown = message.and_then(|message| hint_of_shown(spec, message));
+    if let Some(hint) = of_shown.or_else(|| hint(message?, activated.as_deref())) {
         out.note(&hint);
     }
+}
+
+/// What a task did not find though a volume should have it: what a link there leads to, or the source of an editable package.
+fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
+    if let Some(why) = unseen(message).and_then(|path| volumes::missed(spec, Path::new("/"), path))
+    {
+        return Some(why);
+    }
+    if !message.contains(NO_MODULE) {
+        return None;
+    }
+    let mut shown = spec.volumes.iter().map(|volume| Path::new(&volume.path));
+    let environment = shown.find(|path| path.join("pyvenv.cfg").is_file())?;
+    let mut sources = editable_sources(environment).into_iter();
+    Some(
+        match sources.find(|source| {
+            !spec
+                .volumes
+                .iter()
+                .any(|v| Path::new(source).starts_with(&v.at))
+        }) {
+            Some(source) => format!(
+                "{} has an editable package, which lies in {source}: show that too, with --volume {}",
+                environment.display(),
+                quoted(&format!("{source}:{source}:ro"))
+            ),
+            None => format!(
+                "{0} is shown to tasks: see that the package is installed there, and that the command names its bin/python or the job has --env PATH",
+                environment.display()
+            ),
+        },
+    )
 }
 
 /// A volume of root's job whose owner no sandbox knows, and that owner.
@@ -91,6 +125,12 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     if !message.contains("program not found: ")
         && let Some(path) = unseen(message)
     {
+        // A place has no `..`.
+        let real = Path::new(path)
+            .canonicalize()
+            .ok()
+            .filter(|_| path.contains("/.."));
+        let path = real.as_deref().and_then(Path::to_str).unwrap_or(path);
         let volume = quoted(&format!("{path}:{path}"));
         return Some(format!(
             "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {volume} \
@@ -118,110 +158,9 @@ None => "a task sees this machine's own /usr and the files sent with it, and no 
 })
 }
 
-/// Whether a sandbox has that path of the machine.
-fn is_seen(path: &Path) -> bool {
-    let seen = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
-    seen.iter().any(|top| path.starts_with(top))
-}
-
-/// Where `ldconfig` has found a library that a task did not.
-fn library_folder(message: &str) -> Option<String> {
-    let (before, _) = message.split_once(": cannot open shared object file")?;
-    let name = before.rsplit(ends_path).next()?;
-    let cache = std::fs::read("/etc/ld.so.cache").ok()?;
-    let mut paths = cache
-        .split(|byte| *byte == 0)
-        .filter_map(|text| std::str::from_utf8(text).ok())
-        .map(Path::new);
-    let found = paths.find(|path| path.is_absolute() && path.ends_with(name) && !is_seen(path))?;
-    Some(found.parent()?.to_str()?.to_owned())
-}
-
-/// The program that a script's first line names.
-fn interpreter(script: &Path) -> Option<PathBuf> {
-    let mut first = Vec::new();
-    let file = std::fs::File::open(script).ok()?;
-    file.take(256).read_to_end(&mut first).ok()?;
-    let line = String::from_utf8_lossy(first.strip_prefix(b"#!")?);
-    line.split_whitespace().next().map(PathBuf::from)
-}
-
-fn shown_to_tasks(program: &Path) -> String {
-    let shown = program.display();
-    // Each may be a link: pipx makes them to its programs, and the Python of a virtual environment is one to that of uv, pyenv or conda.
-    let needed = [Some(program.to_owned()), interpreter(program)];
-    let needed = needed.into_iter().flatten();
-    let needed = needed.flat_map(|path| [Some(path.clone()), path.canonicalize().ok()]);
-    let mut volumes = Vec::new();
-    for path in needed.flatten().filter(|path| !is_seen(path)) {
-        let volume = volume_with(&path);
-        if !volumes.contains(&volume) {
-            volumes.push(volume);
-        }
-    }
-    if volumes.is_empty() {
-        return format!(
-            "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
-        );
-    }
-    let volumes = volumes.join(" ");
-    format!(
-        "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
-    )
-}
-
-/// The flag that shows a program to tasks.
-fn volume_with(program: &Path) -> String {
-    // What is in a `bin` needs what is beside that, unless it is a whole home.
-    let is_in_prefix = |bin: &&Path| bin.ends_with("bin") && bin.with_file_name("lib").is_dir();
-    let prefix = program
-        .parent()
-        .filter(is_in_prefix)
-        .and_then(Path::parent)
-        .filter(|dir| dir.parent().is_some() && Some(*dir) != std::env::home_dir().as_deref());
-    let folder = prefix.unwrap_or(program).display();
-    format!("--volume {}", quoted(&format!("{folder}:{folder}:ro")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_program_of_the_shell_is_named_with_the_volume_that_brings_it() {
-        let venv = tempfile::tempdir().unwrap();
-        let bin = venv.path().join("bin");
-        std::fs::create_dir(&bin).unwrap();
-        std::fs::create_dir(venv.path().join("lib")).unwrap();
-        std::fs::write(bin.join("tool"), "").unwrap();
-        for said in [
-            "program not found: tool; x",
-            "sh: 1: tool: not found",
-            "a.sh: line 2: tool: command not found",
-        ] {
-            let program = of_shell(not_found(said).unwrap(), bin.as_os_str()).unwrap();
-            assert!(
-                shown_to_tasks(&program)
-                    .contains(&format!("--volume {0}:{0}:ro", venv.path().display()))
-            );
-        }
-    }
-
-    #[test]
-    fn so_is_the_installation_that_an_environment_links_to() {
-        let root = tempfile::tempdir().unwrap();
-        let at = |path: &str| root.path().canonicalize().unwrap().join(path);
-        for folder in ["venv/bin", "venv/lib", "base/bin", "base/lib"] {
-            std::fs::create_dir_all(at(folder)).unwrap();
-        }
-        std::fs::write(at("base/bin/python"), "").unwrap();
-        std::os::unix::fs::symlink(at("base/bin/python"), at("venv/bin/python")).unwrap();
-        let told = shown_to_tasks(&at("venv/bin/python"));
-        for needed in ["venv", "base"] {
-            let volume = format!("--volume {0}:{0}:ro", at(needed).display());
-            assert!(told.contains(&volume), "{told}");
-        }
-    }
 
     #[test]
     fn only_what_is_missing_for_that_reason_is_hinted_at() {

@@ -142,7 +142,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
+        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: each of them, 10 minutes with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
         lane: Lane::Third,
         run: chaos,
@@ -398,7 +398,7 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
         Err(_) if super::is_long() => 10,
-        Err(_) => 2,
+        Err(_) => 1,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));
@@ -441,18 +441,17 @@ fn sandbox_root(session: &Session<'_>) -> Result<Outcome> {
 
 /// End-to-end tests that are shown as an ordinary user as well: those of what runs sandboxes and processes, and of what people see. What
 /// is said over a wire, among servers, or under faults of the disk is the same for every user.
-const AS_USER_TOO: &[&str] = &[
-    "golden_terminal",
-    "hostile_paths",
-    "jobs",
-    "memory",
-    "sandboxes",
-    "shutdown",
-    "surface",
-];
+const AS_USER_TOO: &[&str] = &["hostile_paths", "jobs", "sandboxes", "shutdown", "surface"];
 
 /// The same with `--long`: what takes long, and asks nothing of a user that the others do not.
-const AS_USER_IF_LONG: &[&str] = &["array_killed", "recoveries", "sweep_killed", "sweeps"];
+const AS_USER_IF_LONG: &[&str] = &[
+    "array_killed",
+    "golden_terminal",
+    "memory",
+    "recoveries",
+    "sweep_killed",
+    "sweeps",
+];
 
 fn as_user(session: &Session<'_>, wanted: Kind) -> Result<Outcome> {
     if wanted == Kind::EndToEnd && !is_root() {

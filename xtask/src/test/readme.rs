@@ -1,5 +1,5 @@
-//! Runs every `sh` block of the README and of the guides, in order, each document as one script in a home of its own: as root
-//! and once more as an ordinary user, or the guides as that user only unless it is `--long`. Where a document says to start `prismd dev` in another terminal, the script starts it in
+//! Runs every `sh` block of the README and of the guides, in order, each document as one script in a home of its own: as an
+//! ordinary user, and with `--long` as root too. Where a document says to start `prismd dev` in another terminal, the script starts it in
 //! the background and waits until it answers. A document that starts an etcd is left out where there is none. A `yaml` block that begins with its name in a comment is written to that file.
 //!
 //! `cargo run --release --` means the `prismctl` that is built already; `cargo xtask` is what runs this, so it does nothing here.
@@ -34,7 +34,7 @@ const PRELUDE: &str = "set -euo pipefail
 trap 'code=$?; set +e; [ -z \"$(jobs -p)\" ] || kill $(jobs -p); wait; exit $code' EXIT
 ";
 
-/// Runs them as the caller and, for root, as an ordinary user.
+/// Runs them; for root as an ordinary user, where that one has sandboxes.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let mut counts = Counts::default();
     let mut failures = String::new();
@@ -45,13 +45,13 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     }
     documents.sort();
     let is_both = is_root() && session.no_user_sandboxes()?.is_none();
-    let who: &[As] = match is_both {
-        true => &[As::Caller, As::User],
-        false => &[As::Caller],
+    let who: &[As] = match (is_both, super::is_long()) {
+        (true, true) => &[As::Caller, As::User],
+        (true, false) => &[As::User],
+        (false, _) => &[As::Caller],
     };
     for who in who {
-        let is_repeat = *who == As::Caller && is_both && !super::is_long();
-        for document in documents.iter().filter(|d| !is_repeat || *d == "README.md") {
+        for document in &documents {
             let blocks = blocks(&session.repo.read(document)?);
             if blocks.is_empty() {
                 bail!("{document} has no `sh` block to run");

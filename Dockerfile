@@ -20,7 +20,7 @@ RUN install -d -m 1777 /var/lib/prism
 VOLUME /var/lib/prism
 # The API, and where other machines join.
 EXPOSE 8008 4200
-COPY packaging/container.toml packaging/container-entrypoint /usr/share/prism/
+COPY packaging/container.toml packaging/container-ipv6.toml packaging/container-entrypoint /usr/share/prism/
 # They have the modes of the checkout.
 RUN chmod -R a+rX /usr/share/prism
 ENTRYPOINT ["/bin/sh", "/usr/share/prism/container-entrypoint"]

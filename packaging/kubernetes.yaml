@@ -66,8 +66,6 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
           args:
             - --bootstrap
-            - --api=0.0.0.0:8008
-            - --serf=0.0.0.0:4200
             - --advertise=server-0.server.prism.svc
           ports:
             - containerPort: 8008

@@ -75,6 +75,8 @@ cp -r "$here/../../packaging" "$run/context"
 DOCKER_BUILDKIT=0 docker build --quiet --network none --build-arg PROGRAMS=prism-checks:programs --build-arg BASE=prism-checks \
     -t prism-checks:image "$run/context" > /dev/null 2> "$run/build" || { cat "$run/build" >&2; exit 2; }
 verdict "a variable counts above the image's settings" says 'ready: https://127.0.0.1:9000' -e PRISM_API=0.0.0.0:9000 prism-checks:image
+verdict "the image listens at IPv6 where it has such an address" says 'ready: https://\[::1\]:8008' --cap-add NET_ADMIN --sysctl net.ipv6.conf.all.disable_ipv6=0 \
+    prism-checks:image sh -c 'ip address add fd00::1/64 dev lo; exec /usr/share/prism/container-entrypoint'
 verdict "variables make the image a worker" says 'no token to join' -e PRISM_ROLE=worker -e PRISM_JOIN=127.0.0.1:4200 prism-checks:image
 verdict "the image runs as any account" says 'is ready' -u 10001 -e PRISM_ALLOW_PLAIN=1 prism-checks:image --name=any
 verdict "a script of one's own ends as the image's server" says 'ready: https://' prism-checks:image sh -c 'exec /usr/share/prism/container-entrypoint'

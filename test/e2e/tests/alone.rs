@@ -162,3 +162,21 @@ fn a_server_shows_tasks_its_folders_only_where_it_was_told_to() {
     let why = server.place.ctl(&["explain", "look"]).expect(0).stdout;
     assert!(why.contains("--allow-plain"), "{why}");
 }
+
+#[test]
+fn a_run_works_where_a_preloaded_library_starts_a_thread() {
+    let place = Place::new();
+    let source = "#include <pthread.h>\n#include <unistd.h>\n\
+        static void *idle(void *none) { for (;;) pause(); return none; }\n\
+        __attribute__((constructor)) static void begin(void) { pthread_t t; pthread_create(&t, 0, idle, 0); }\n";
+    let source = place.write("threaded.c", source);
+    let library = place.work().join("threaded.so");
+    let mut cc = std::process::Command::new("cc");
+    cc.args(["-shared", "-fPIC", "-pthread", &source, "-o"])
+        .arg(&library);
+    assert!(cc.current_dir(place.work()).status().unwrap().success());
+    let mut run = place.command("prismctl");
+    run.args(["run", "--", "echo", "ran"])
+        .env("LD_PRELOAD", &library);
+    assert_eq!(place.launch(run).wait(LIMIT).expect(0).stdout, "ran\n");
+}

@@ -162,6 +162,17 @@ def editable():
     run(task.format(volume[0]))
 
 
+@check("root of a rootless engine, whose ids are in two ranges, has other users in sandboxes", OPEN and ROOT)
+def rootless():
+    usual = "setpriv --bounding-set=-all,+chown,+dac_override,+fowner,+kill,+setgid,+setuid,+setpcap,+setfcap"
+    task = "prismctl run --local -- sh -c \\'touch f; chown 1000:1000 f\\'"
+    run(f"""mkfifo entered mapped; export XDG_STATE_HOME=$PWD/rootless
+        unshare --user sh -c $'echo > entered; read _ < mapped; exec {usual} {task}' &
+        read _ < entered
+        for map in uid_map gid_map; do env printf '0 0 1\\n1 100000 65535\\n' > /proc/$!/$map; done
+        echo > mapped; wait $!""")
+
+
 @check("the files of a ConfigMap are sent once", PLAIN)
 def config_map():
     run("mkdir -p map/..2026_01 && touch map/..2026_01/a && ln -s ..2026_01 map/..data && ln -s ..data/a map/a")

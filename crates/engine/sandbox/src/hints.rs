@@ -46,6 +46,9 @@ const FILTER: &str = "no sandbox can be made; this process has a filter of syste
                       RestrictNamespaces= or SystemCallFilter= has: lift it, or run plain processes: `prismctl run` does, and a server with \
                       --allow-plain for jobs with `isolation: none`";
 
+const EMULATED: &str = "no sandbox can be made under an emulator of another processor: build Prism or its image for this machine's, or run \
+                        plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
+
 const OTHER: &str = "no sandbox can be made; what is missing below says why";
 
 /// What is lost without any sandbox, and what would help.
@@ -55,7 +58,9 @@ pub fn no_sandbox() -> String {
             .is_ok_and(|found| found.trim() == value)
     };
     let user = !rustix::process::getuid().is_root() || !is_first_namespace();
-    let hint = if in_chroot() {
+    let hint = if prism_sys::process::is_emulated() {
+        EMULATED
+    } else if in_chroot() {
         CHROOT
     } else if in_container() {
         CONTAINER

@@ -82,11 +82,15 @@ fn parts() -> Vec<Capability> {
 }
 
 fn broken(why: String) -> Capability {
+    let mend = match why.contains("threads run") {
+        true => "take that library out, or use programs that are built for this processor",
+        false => "another place for the data may do: XDG_STATE_HOME",
+    };
     Capability {
         name: "supervisor".into(),
         works: false,
         found: why,
-        lost: "nothing can run here; another place for the data may do: XDG_STATE_HOME".into(),
+        lost: format!("nothing can run here; {mend}"),
         required: true,
     }
 }

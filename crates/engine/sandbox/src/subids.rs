@@ -75,8 +75,12 @@ fn map(program: &str, pid: u32, own: u32, (first, count): (u32, u32)) -> bool {
 
 /// Maps ids to themselves: those of a directory service too, who may own the data's folder, or else what a sandbox needs.
 fn map_all(file: &str, pid: u32) -> bool {
-    let map = |count| fs::write(format!("/proc/{pid}/{file}"), format!("0 0 {count}\n")).is_ok();
-    map(i32::MAX.cast_unsigned()) || map(MOST + 1)
+    let map = |lines: &str| fs::write(format!("/proc/{pid}/{file}"), lines).is_ok();
+    let first = |count: u32| map(&format!("0 0 {count}\n"));
+    // A rootless engine gives its ids in several ranges.
+    let in_ranges =
+        || fs::read_to_string(format!("/proc/self/{file}")).is_ok_and(|own| map(&same(&own)));
+    first(i32::MAX.cast_unsigned()) || first(MOST + 1) || in_ranges()
 }
 
 /// What is lost where this supervisor has other further ids than the first one of its directory: files of sandboxes belong to those.
@@ -91,8 +95,9 @@ pub fn changed(home: &Path) -> Option<Capability> {
         now.map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
     let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     let numbers: Vec<&str> = map.split_whitespace().collect();
-    let has_own = matches!(numbers[..], ["0", "0", count] if count != "1");
-    let now = now.or(has_own.then(|| ALL.to_owned()));
+    let has_own =
+        numbers != ["0", "0", "1"] && numbers.chunks(3).all(|line| line.first() == line.get(1));
+    let now = has_own.then(|| ALL.to_owned()).or(now);
     let file = home.join("ids");
     let Ok(before) = fs::read_to_string(&file) else {
         let _then_a_change_is_not_seen = fs::write(file, now?);

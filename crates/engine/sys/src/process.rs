@@ -26,14 +26,27 @@ impl SingleThread {
     /// When there is more than one, or `/proc` cannot be read.
     pub fn prove() -> io::Result<Self> {
         let threads = std::fs::read_dir("/proc/self/task")?.count();
-        if threads == 1 {
+        if threads == 1 || has_made_no_thread() {
             Ok(Self(()))
         } else {
             Err(io::Error::other(format!(
-                "{threads} threads run, forking needs exactly one"
+                "{threads} threads run, forking needs exactly one: a library of /etc/ld.so.preload, or an emulator, has started the others"
             )))
         }
     }
+}
+
+/// Whether this process has threads that it did not make, as under QEMU. Known only until it makes one.
+pub fn is_emulated() -> bool {
+    has_made_no_thread() && std::fs::read_dir("/proc/self/task").is_ok_and(|all| all.count() > 1)
+}
+
+/// Whether the C library says so, as glibc does from 2.32 on. Other threads are then an emulator's, which looks after them at a fork.
+fn has_made_no_thread() -> bool {
+    // SAFETY: a NUL-terminated name.
+    let flag = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) };
+    // SAFETY: where it is found it is a char, which lives as long as the process and which programs may read.
+    !flag.is_null() && unsafe { flag.cast::<libc::c_char>().read() } != 0
 }
 
 /// libc's constant of this name overflows.

@@ -8,7 +8,7 @@ use prism_runtime::{Capability, GROUPS, ON_DISK};
 use prism_types::{Bytes, MilliCpu, Resources};
 use rustix::io::Errno;
 
-use crate::PlainInstead;
+use crate::{PlainInstead, cpu_time};
 
 /// What this machine is.
 pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) -> NodeFacts {
@@ -152,13 +152,10 @@ fn own_groups() -> Vec<PathBuf> {
 fn milli_cpus() -> u32 {
     let whole = cpus().saturating_mul(1000);
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
-    let of_v1 = ["quota", "period"]
-        .map(|of| read(format!("/sys/fs/cgroup/cpu/cpu.cfs_{of}_us").into()))
-        .concat();
     let texts = own_groups()
         .into_iter()
         .map(|dir| read(dir.join("cpu.max")))
-        .chain([of_v1]);
+        .chain([cpu_time::quota_of_v1()]);
     let quota = texts.filter_map(|text| quota_in(&text)).min();
     let seen = rustix::thread::sched_getaffinity(None).map_or(0, |set| set.count());
     quota
@@ -168,7 +165,7 @@ fn milli_cpus() -> u32 {
 }
 
 /// Of `QUOTA PERIOD`.
-fn quota_in(text: &str) -> Option<u32> {
+pub(crate) fn quota_in(text: &str) -> Option<u32> {
     let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
     let share = numbers
         .next()??
@@ -204,22 +201,6 @@ pub(crate) fn disk(path: &Path) -> Option<(u64, u64)> {
     Some((used.max(by_files), total))
 }
 
-/// Busy and total jiffies of all processors.
-fn jiffies() -> Option<(u64, u64)> {
-    let text = fs::read_to_string("/proc/stat").ok()?;
-    let numbers: Vec<u64> = text
-        .lines()
-        .next()?
-        .split_whitespace()
-        .skip(1)
-        .take(8)
-        .filter_map(|n| n.parse().ok())
-        .collect();
-    let total: u64 = numbers.iter().sum();
-    let idle = numbers.get(3)? + numbers.get(4)?;
-    Some((total.saturating_sub(idle), total))
-}
-
 fn load() -> Option<[f64; 3]> {
     let text = fs::read_to_string("/proc/loadavg").ok()?;
     let mut n = text.split_whitespace().map(str::parse::<f64>);
@@ -248,7 +229,7 @@ impl Meter {
     pub fn new(data_dir: &Path, pressure_memory: f64, pressure_disk: f64) -> Self {
         Self {
             data_dir: data_dir.to_owned(),
-            last: jiffies(),
+            last: cpu_time::now(),
             readings: Readings::default(),
             pressure_memory,
             pressure_disk,
@@ -258,10 +239,10 @@ impl Meter {
 
     /// Readings now; what runs is filled in by the caller.
     pub fn read(&mut self) -> Readings {
-        let now = jiffies();
+        let now = cpu_time::now();
         let cpu = match (self.last, now) {
             (Some((busy0, total0)), Some((busy1, total1))) if total1 > total0 => {
-                Some((busy1.saturating_sub(busy0)) as f64 / (total1 - total0) as f64)
+                Some((busy1.saturating_sub(busy0) as f64 / (total1 - total0) as f64).min(1.0))
             }
             _ => None,
         };

@@ -9,6 +9,7 @@
 mod caller;
 mod channels;
 mod config;
+mod cpu_time;
 mod facts;
 mod inputs;
 mod journal;

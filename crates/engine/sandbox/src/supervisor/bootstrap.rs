@@ -83,6 +83,17 @@ pub struct Detached {
     pub no_namespaces: Option<String>,
 }
 
+/// Begins anew without `LD_PRELOAD` if such a library has started a thread, as allocators and profilers do: it could not fork then.
+pub fn shed_preloaded_threads() {
+    const PRELOAD: &str = "LD_PRELOAD";
+    if std::env::var_os(PRELOAD).is_some() && SingleThread::prove().is_err() {
+        let mut words = std::env::args_os();
+        let mut again = std::process::Command::new("/proc/self/exe");
+        again.arg0(words.next().unwrap_or_default()).args(words);
+        let _told_at_the_fork = again.env_remove(PRELOAD).exec();
+    }
+}
+
 /// First stage: forks away from whoever called, enters namespaces of its own, and comes out as the supervisor. The caller's
 /// process ends with 0 when the supervisor is ready, or with 1 after saying why not.
 pub fn detach(args: &Arguments) -> Result<Detached, String> {

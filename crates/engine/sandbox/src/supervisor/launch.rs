@@ -243,7 +243,12 @@ impl Supervisor {
             }
         } else {
             let entry = &self.table[index];
-            if let Some(started) = self.start_apart(entry, launch, slot, &stdio) {
+            // An emulator makes no process that shares memory.
+            let is_possible = |started: &std::io::Result<_>| !matches!(started, Err(e) if e.raw_os_error() == Some(libc::EINVAL));
+            if let Some(started) = self
+                .start_apart(entry, launch, slot, &stdio)
+                .filter(is_possible)
+            {
                 let (started, pid) = started?;
                 apart = Some(started);
                 Fork::Parent(pid)

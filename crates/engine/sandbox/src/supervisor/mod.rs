@@ -75,6 +75,7 @@ fn say(line: &str) {
 pub fn maybe_supervise() {
     let mut args = std::env::args_os().skip(1);
     if args.next().is_some_and(|arg| arg == bootstrap::COMMAND) {
+        bootstrap::shed_preloaded_threads();
         supervisor_main(args);
     }
     // Any other will start one, and wait for it.

@@ -121,6 +121,13 @@ hardened() {
     set -- --rm --network none --security-opt seccomp=unconfined -v "$run/hardened:/var/lib/prism" "$@" prism-checks:image
     timeout 120 docker run "$@" sh -c 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done; prismctl doctor' | tr -s ' \n' ' '
 }
+verdict "root with no powers but over ids saves and removes the files of other users" timeout 120 docker run --rm --network none \
+    --security-opt seccomp=unconfined --cap-drop ALL --cap-add SETFCAP --cap-add SETUID --cap-add SETGID prism-checks:image sh -ec '
+    prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
+    prismctl sandbox create --name a; prismctl sandbox exec -u user a -- sh -c "mkdir -m 700 db; touch db/kept"
+    prismctl sandbox snapshot a --name s; prismctl sandbox create --name b --snapshot s; prismctl sandbox exec -u user b -- test -O db/kept'
+verdict "what covers /proc is named where no flag helps" docker run --rm --network none --security-opt seccomp=unconfined \
+    --security-opt systempaths=unconfined -v /proc/uptime:/proc/uptime:ro prism-checks:image sh -c 'prismctl doctor | grep "no flag.*/proc/uptime"'
 hardened > /dev/null 2>&1
 verdict "root that has lost its powers over ids is told which, and what of before it cannot read" \
     grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)

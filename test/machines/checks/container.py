@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import struct
 
 from kit import ROOT, check, main, run, same, shorter, until
 
@@ -171,6 +172,16 @@ def rootless():
         read _ < entered
         for map in uid_map gid_map; do env printf '0 0 1\\n1 100000 65535\\n' > /proc/$!/$map; done
         echo > mapped; wait $!""")
+
+
+@check("sandboxes inherit no default ACL of the folder that the data is in", OPEN)
+def default_acl():
+    os.mkdir("team")
+    # The owner, the group, group 2000, the mask and all others may do everything.
+    entries = b"".join(struct.pack("<HHi", tag, 7, id) for tag, id in ((1, -1), (4, -1), (8, 2000), (16, -1), (32, -1)))
+    os.setxattr("team", "system.posix_acl_default", struct.pack("<I", 2) + entries)
+    said = run("export XDG_STATE_HOME=$PWD/team; prismctl doctor > /dev/null && prismctl run --local -- 'umask 077; touch key; ls -l key'")
+    assert "-rw------- " in said and "plain" not in said, said
 
 
 @check("the files of a ConfigMap are sent once", PLAIN)

@@ -478,7 +478,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn users(&self) -> Option<PathBuf> {
-        if rustix::process::geteuid().is_root() {
+        if crate::supervisor::has_powers_over_files() {
             return None;
         }
         let writer = self.shared.writer();
@@ -488,7 +488,12 @@ impl Runtime for ProcessRuntime {
         let supervisor = PathBuf::from(format!("/proc/{supervisor}"));
         let ids = std::fs::read_to_string(supervisor.join("uid_map")).ok()?;
         // With one id, all is this account's own.
-        (ids.lines().count() > 1).then(|| supervisor.join("ns/user"))
+        let counts = ids.split_whitespace().skip(2).step_by(3);
+        let has_several = counts.ne(["1"]);
+        let users = supervisor.join("ns/user");
+        let is_another =
+            std::fs::read_link(&users).ok() != std::fs::read_link("/proc/self/ns/user").ok();
+        (has_several && is_another).then_some(users)
     }
 
     fn shutdown(&self) {

@@ -14,6 +14,9 @@ pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resourc
 pub const NO_TOOLS: &str = "sandboxes see the programs of this machine or image, and are tried with sh, grep and coreutils: install these, or \
                             begin the image with one that has them, such as debian:stable-slim";
 
+/// What to do where a sandbox is made, and its program cannot work with files.
+pub const NO_FILES: &str = "a sandbox is made, but cannot use its files: keep the data in a plain folder of a local file system (XDG_STATE_HOME, prismd --data-dir)";
+
 const CONTAINER: &str = "no sandbox can be made; allow this container to make them: docker run --security-opt seccomp=unconfined \
                          --security-opt apparmor=unconfined --security-opt systempaths=unconfined, in a pod's securityContext \
                          `seccompProfile: {type: Unconfined}` and `appArmorProfile: {type: Unconfined}`; or \

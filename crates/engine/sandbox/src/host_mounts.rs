@@ -70,12 +70,23 @@ fn table() -> String {
     String::from_utf8_lossy(&table).into_owned()
 }
 
+/// The places in `/proc` that something is mounted on.
+pub fn in_proc() -> Vec<String> {
+    let table = table();
+    let points = all(&table).map(|mount| mount.point);
+    let covered = points.filter(|point| point.starts_with("/proc/"));
+    covered.map(str::to_owned).collect()
+}
+
 fn shown(table: &str) -> impl Iterator<Item = Mount<'_>> {
+    all(table).filter(|mount| Path::new(mount.point).starts_with("/usr"))
+}
+
+fn all(table: &str) -> impl Iterator<Item = Mount<'_>> {
     table.lines().filter_map(|line| {
         let mut fields = line.split(' ');
         let (id, point) = (fields.next()?, fields.nth(3)?);
         let kind = fields.skip_while(|field| *field != "-").nth(1)?;
-        let is_shown = Path::new(point).starts_with("/usr");
-        is_shown.then_some(Mount { id, point, kind })
+        Some(Mount { id, point, kind })
     })
 }

@@ -1,9 +1,15 @@
-//! Prism's own keys, tokens and data, where they lie beneath a directory that sandboxes are shown, as `/usr/local/var/prism` does.
+//! Keeps Prism's own keys, tokens and data private: beneath a directory that sandboxes are shown, such as `/usr/local/var`, or that others share.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use prism_sys::mounts;
+
+/// Keeps what is made in a data directory from inheriting the ACL of a team's folder: it would give the files of sandboxes other modes than
+/// their programs ask for, and ids that these do not have.
+pub fn drop_default_acl(data: &Path) {
+    let _mostly_there_is_none = rustix::fs::removexattr(data, "system.posix_acl_default");
+}
 
 /// Covers them in the template at `template`, which has the host's `shown` directories and an `empty` one.
 pub fn hide(supervised: &Path, shown: &[&str], template: &Path) -> io::Result<()> {

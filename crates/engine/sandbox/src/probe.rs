@@ -29,6 +29,7 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
     if let Err(e) = fs::create_dir_all(&own) {
         return vec![broken(format!("make {}: {e}", own.display()))];
     }
+    crate::drop_default_acl(&own);
     let config = Config::new(own.join("run"), Box::new(drop));
     let found = match ProcessRuntime::open(config) {
         Ok(runtime) => {
@@ -42,7 +43,8 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
             .chain(
                 parts()
                     .into_iter()
-                    .filter(|p| p.name != "idmapped-mounts" && !p.name.starts_with("cgroup")),
+                    .filter(|p| !["idmapped-mounts", "supervisor"].contains(&p.name.as_str()))
+                    .filter(|p| !p.name.starts_with("cgroup")),
             )
             .collect(),
     };

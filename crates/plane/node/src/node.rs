@@ -111,6 +111,7 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
             .and_then(|()| point!("node.dir.after_make"))
             .map_err(directory)?;
         format::check(data, format::OF_SERVERS)?;
+        prism_sandbox::drop_default_acl(data);
         keeper::fits(data, &config)?;
         let kept =
             crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;

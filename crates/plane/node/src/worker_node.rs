@@ -73,6 +73,7 @@ pub fn start_worker(
         private.create(data).map_err(directory)?;
         let lock = lock(data)?;
         format::check(data, &[])?;
+        prism_sandbox::drop_default_acl(data);
         if started_as(data) == Some(StartedAs::Server) {
             let data = data.display();
             return Err(NodeError::Foreign(format!(

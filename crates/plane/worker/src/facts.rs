@@ -111,15 +111,10 @@ fn of_container() -> Option<(u64, u64)> {
     let of = |dir: &Path, limit: &str, used: &str| {
         let read = |name: &str| fs::read_to_string(dir.join(name)).ok();
         let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
-        // Files that the kernel keeps in memory are given up when something needs the room, those that were read again too.
-        let stat = read("memory.stat")?;
-        let files = stat.lines().filter_map(|line| {
-            let kept = line.strip_prefix("inactive_file ");
-            kept.or_else(|| line.strip_prefix("active_file "))?
-                .parse::<u64>()
-                .ok()
-        });
-        Some((number(used)?.saturating_sub(files.sum()), number(limit)?))
+        // Cgroup v1 does not say how much of the kernel's own is cache; where it is much, it is that.
+        let cache =
+            cache_in(&read("memory.stat")?) + number("memory.kmem.usage_in_bytes").unwrap_or(0);
+        Some((number(used)?.saturating_sub(cache), number(limit)?))
     };
     let groups = own_groups();
     let limited = groups
@@ -130,6 +125,16 @@ fn of_container() -> Option<(u64, u64)> {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
         of(Path::new("/sys/fs/cgroup/memory"), limit, used)
     })
+}
+
+/// What of a group's `memory.stat` the kernel gives up when something needs the room: files, also those read again, and what it knows of them.
+fn cache_in(stat: &str) -> u64 {
+    let lines = stat.lines().filter_map(|line| line.split_once(' '));
+    let cache = lines
+        .filter(|(name, _)| ["inactive_file", "active_file", "slab_reclaimable"].contains(name));
+    cache
+        .filter_map(|(_, bytes)| bytes.parse::<u64>().ok())
+        .sum()
 }
 
 /// The groups of cgroup v2 from the root down to that of this process.
@@ -317,6 +322,12 @@ mod tests {
         assert!(keeps_files_on_disk(&[disk.clone(), none.clone()]));
         assert!(!keeps_files_on_disk(&[disk]));
         assert!(!keeps_files_on_disk(&[capability(ON_DISK, false), none]));
+    }
+
+    #[test]
+    fn cached_files_and_inodes_are_not_in_use() {
+        let stat = "anon 1\ninactive_file 20\nactive_file 300\nslab_reclaimable 4000\nslab_unreclaimable 5\n";
+        assert_eq!(cache_in(stat), 4320);
     }
 
     #[test]

@@ -45,8 +45,9 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
 
 /// The age of the server that began last, if that was a moment ago.
 fn age_of_starting_server() -> Option<Duration> {
-    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
-    let now = uptime.split(' ').next()?.parse().ok()?;
+    // Not /proc/uptime, which may be the container's.
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let now = Duration::try_from(now).ok()?.as_secs_f64();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
         .filter_map(|entry| age_if_starting_server(&entry.path(), now))

@@ -51,6 +51,7 @@ pub use found::supervised_directories;
 pub(crate) use bootstrap::COMMAND;
 pub(crate) use disk::{BEYOND, files, room_in};
 pub use holder::{moved_from, shared_service, still_runs};
+pub(crate) use rights::has_powers_over_files;
 
 use std::ffi::OsString;
 use std::io::Write;

@@ -21,6 +21,13 @@ pub fn has_capabilities() -> bool {
     rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
 }
 
+/// Whether this is root, who may read, remove and give away the files of any user: a container may have taken that from it.
+pub fn has_powers_over_files() -> bool {
+    let needed = CapabilitySet::CHOWN | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
+    rustix::process::geteuid().is_root()
+        && rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
+}
+
 /// Why nothing can be mounted in new namespaces of these kinds, if they can be made: AppArmor and filters of system calls allow the
 /// one and forbid the other.
 pub fn refused_mounts(proof: SingleThread, kinds: i32) -> Option<String> {

@@ -54,6 +54,7 @@ impl Supervisor {
         let works = memory.is_ok();
         let lost = match &memory {
             Err(why) if why.contains("not found") => hints::NO_TOOLS.to_owned(),
+            Err(why) if why.starts_with("/bin/sh: ") => hints::NO_FILES.to_owned(),
             _ => hints::no_sandbox(),
         };
         let mut all = vec![capability("sandbox", true, memory, &lost)];
@@ -219,13 +220,19 @@ fn without_users(uid: Option<u32>) -> Capability {
 
 /// What is lost where sandboxes see the `/proc` of their container, which covers parts of it.
 fn shared_proc() -> Capability {
+    let covered = crate::host_mounts::in_proc();
+    // Engines make this read-only unless they are told not to.
+    let mend = match covered.is_empty() || covered.iter().any(|point| point == "/proc/sys") {
+        true => "start it with docker run --security-opt systempaths=unconfined, or a pod with `hostUsers: false` and `procMount: Unmasked`".to_owned(),
+        false => format!("no flag lifts what lxcfs, a GPU's runtime or a volume mounts there: {}", covered.join(", ")),
+    };
     Capability {
         name: "proc".into(),
         works: false,
         found: "this container covers parts of /proc, so the kernel allows no other".into(),
-        lost: "sandboxes see the container's processes in place of their own, so `ps` and the like fail or are wrong in them, and command lines can be \
-               read; start it with docker run --security-opt systempaths=unconfined, or a pod with `hostUsers: false` and `procMount: Unmasked`"
-            .into(),
+        lost: format!(
+            "sandboxes see the container's processes in place of their own, so `ps` and the like fail or are wrong in them, and command lines can be read; {mend}"
+        ),
         required: false,
     }
 }

@@ -73,9 +73,10 @@ spec:
           readinessProbe:
             httpGet: {path: /health, port: 8008, scheme: HTTPS}
           securityContext:
-            # The filter and the profile of most engines forbid the namespaces that sandboxes are made of.
+            # The filter and the profile of most engines forbid the namespaces that sandboxes are made of; CRI-O leaves out the capability.
             seccompProfile: {type: Unconfined}
             appArmorProfile: {type: Unconfined}
+            capabilities: {add: [SETFCAP]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/prism}
   volumeClaimTemplates:
@@ -123,6 +124,7 @@ spec:
           securityContext:
             seccompProfile: {type: Unconfined}
             appArmorProfile: {type: Unconfined}
+            capabilities: {add: [SETFCAP]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/prism}
             - {name: token, mountPath: /token, readOnly: true}

@@ -126,6 +126,22 @@ verdict "root with no powers but over ids saves and removes the files of other u
     prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
     prismctl sandbox create --name a; prismctl sandbox exec -u user a -- sh -c "mkdir -m 700 db; touch db/kept"
     prismctl sandbox snapshot a --name s; prismctl sandbox create --name b --snapshot s; prismctl sandbox exec -u user b -- test -O db/kept'
+verdict "root without capabilities runs plain processes, and is told which one sandboxes need" docker run --rm --network none \
+    --security-opt seccomp=unconfined --cap-drop ALL prism-checks:image sh -c 'prismctl run -- true && prismctl doctor | grep cap-add=SETFCAP'
+verdict "root that may not signal other users ends a task that has become one" timeout 60 docker run --rm --network none --cap-drop KILL \
+    prism-checks:image sh -c 'prismctl run --time-limit 2s -- setpriv --reuid 1000 sleep 90 2>&1 | grep timeout'
+for filter in unconfined "$run/old.json"; do
+    verdict "work is killed for memory before the server (${filter##*/})" docker run --rm --network none --memory 500m --security-opt "seccomp=$filter" \
+        prism-checks:image sh -c 'prismctl run -- cat /proc/self/oom_score_adj | grep -x 1000'
+done
+verdict "tasks see what is mounted in the container later" timeout 120 docker run --rm --network none --cap-add SYS_ADMIN \
+    --security-opt seccomp=unconfined --security-opt apparmor=unconfined prism-checks:image sh -ec '
+    prismd --bootstrap --allow-plain --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
+    mount -t tmpfs later /mnt; touch /mnt/there; prismctl run --isolation none -- ls /mnt/there'
+verdict "a server offers the disk that has become free" timeout 120 docker run --rm --network none --security-opt seccomp=unconfined \
+    --tmpfs /var/lib/prism:size=400m,exec prism-checks:image sh -ec 'head -c 200M /dev/zero > /var/lib/prism/large
+    prismd --bootstrap --allow-plain --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
+    prismctl job submit --name wide --isolation none --disk 250Mi -- true; rm /var/lib/prism/large; prismctl job wait wide'
 verdict "what covers /proc is named where no flag helps" docker run --rm --network none --security-opt seccomp=unconfined \
     --security-opt systempaths=unconfined -v /proc/uptime:/proc/uptime:ro prism-checks:image sh -c 'prismctl doctor | grep "no flag.*/proc/uptime"'
 hardened > /dev/null 2>&1

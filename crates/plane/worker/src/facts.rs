@@ -111,10 +111,19 @@ fn of_container() -> Option<(u64, u64)> {
     let of = |dir: &Path, limit: &str, used: &str| {
         let read = |name: &str| fs::read_to_string(dir.join(name)).ok();
         let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
+        let stat = read("memory.stat")?;
         // Cgroup v1 does not say how much of the kernel's own is cache; where it is much, it is that.
-        let cache =
-            cache_in(&read("memory.stat")?) + number("memory.kmem.usage_in_bytes").unwrap_or(0);
-        Some((number(used)?.saturating_sub(cache), number(limit)?))
+        let cache = cache_in(&stat) + number("memory.kmem.usage_in_bytes").unwrap_or(0);
+        // Cgroup v1 tells of a limit above the container too, as an ECS task has it.
+        let above = stat.lines().find_map(|line| {
+            line.strip_prefix("hierarchical_memory_limit ")?
+                .parse()
+                .ok()
+        });
+        Some((
+            number(used)?.saturating_sub(cache),
+            number(limit)?.min(above.unwrap_or(u64::MAX)),
+        ))
     };
     let groups = own_groups();
     let limited = groups

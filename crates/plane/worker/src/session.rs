@@ -110,6 +110,8 @@ pub struct Worker {
     has_unknown: bool,
     /// Those that held as this session began.
     limits: (Option<u64>, u32),
+    /// The disk that was free at the last greeting.
+    offered_disk: u64,
     meter: Meter,
     pressure: bool,
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
@@ -224,6 +226,7 @@ impl Worker {
             unclaimed: BTreeSet::new(),
             has_unknown: false,
             limits: crate::facts::limits(),
+            offered_disk: 0,
             meter,
             pressure: false,
         };
@@ -351,11 +354,23 @@ impl Worker {
         self.shared.config.capacity.is_none() && self.limits != crate::facts::limits()
     }
 
+    /// Whether room was made on the disk, or it was enlarged, by enough to be worth a greeting.
+    fn has_more_disk(&self) -> bool {
+        const LEAST: u64 = 64 << 20;
+        let last = self.meter.last();
+        let free = last
+            .disk_total
+            .zip(last.disk_used)
+            .map_or(0, |(all, used)| all.saturating_sub(used));
+        let more = free.saturating_sub(self.offered_disk);
+        self.shared.config.capacity.is_none() && more > LEAST.max(self.offered_disk / 10)
+    }
+
     fn on_heartbeat(&mut self) {
-        if self.look_again.is_some_and(|at| at <= Instant::now()) {
+        let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);
+        if self.has_more_disk() || self.look_again.is_some_and(|at| at <= Instant::now()) {
             self.greet_again();
         }
-        let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);
         if self.pressure && !was {
             tracing::warn!(
                 "this node's memory or the disk of its data is nearly full: it begins nothing new; see: prismctl node top"

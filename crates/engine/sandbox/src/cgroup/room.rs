@@ -4,6 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// Cgroup v1 says that there is no limit by a number above this.
+const NONE_OF_V1: u64 = 1 << 62;
+
 /// The directories of those groups for a controller, the innermost first. A container sees only some of them.
 fn own_groups(controller: &str) -> Vec<PathBuf> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -51,7 +54,18 @@ impl SharedLimit {
     pub fn memory() -> Self {
         let limits = ["memory.max", "memory.limit_in_bytes"];
         let counters = ["memory.events", "memory.oom_control"];
-        Self::find(&own_groups("memory"), &limits, &counters, "oom_kill")
+        let groups = own_groups("memory");
+        let mut found = Self::find(&groups, &limits, &counters, "oom_kill");
+        // That of a group above the container, as an ECS task has it.
+        let stats = groups
+            .iter()
+            .filter_map(|group| super::read(&group.join("memory.stat")));
+        let above = stats.filter_map(|stat| super::field(&stat, "hierarchical_memory_limit"));
+        found.limit = above
+            .chain(found.limit)
+            .min()
+            .filter(|limit| *limit < NONE_OF_V1);
+        found
     }
 
     /// On processes; a hit is one that was refused.
@@ -68,8 +82,7 @@ impl SharedLimit {
         let limits = limits.iter().filter_map(|file| super::read_number(file));
         let counter = files(counters).into_iter().find(|file| file.exists());
         let mut found = Self {
-            // Cgroup v1 says "none" by a number near the greatest.
-            limit: limits.min().filter(|limit| *limit < 1 << 62),
+            limit: limits.min().filter(|limit| *limit < NONE_OF_V1),
             counter: counter.map(|file| (file, key)),
             seen: 0,
         };

@@ -215,7 +215,7 @@ fn begin(
 ) -> Step<Option<u32>> {
     process::die_with_parent();
     creds::umask(0);
-    cgroup::join(&place.joins).step("join the cgroup")?;
+    join_group(ctx, &place.joins)?;
     enter(ctx, place, launch)?;
     let has_volumes = launch.volumes().next().is_some();
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
@@ -253,6 +253,14 @@ fn begin(
     // Streams held here would keep their readers waiting.
     prism_sys::stdio::close_range(0, 2).step("close the streams")?;
     Ok(Some(pid))
+}
+
+/// Without a group of its own it shares a limit on memory with the server, and the kernel is to kill work first.
+fn join_group(ctx: &Context<'_>, joins: &[BorrowedFd<'_>]) -> Step<()> {
+    if !ctx.grouped {
+        let _then_the_largest_goes = std::fs::write("/proc/self/oom_score_adj", "1000");
+    }
+    cgroup::join(joins).step("join the cgroup")
 }
 
 /// Bytes that one file of it may have; 0 for no such limit, as the kernel's would be for those in the machine's own folders too.
@@ -451,7 +459,7 @@ pub fn enter_sandbox(
     stdio: Stdio,
 ) -> Step<()> {
     creds::umask(0);
-    cgroup::join(joins).step("join the cgroup")?;
+    join_group(ctx, joins)?;
     join_sandbox(ctx, init)?;
     creds::become_root_inside(false).step("become root inside")?;
     std::env::set_current_dir("/").step("enter the root")?;
@@ -498,7 +506,7 @@ pub fn plain(ctx: &Context<'_>, joins: &[BorrowedFd<'_>], launch: &Launch, mut s
     debug_assert_eq!(launch.isolation, Isolation::Plain);
     let begun = stdio.begun.take();
     live(ctx.entry, || {
-        cgroup::join(joins).step("join the cgroup")?;
+        join_group(ctx, joins)?;
         let program = launch.program.as_ref().ok_or("no program")?;
         let each = Each::plain(&launch.limits).with_files_of(disk_of(launch));
         each.set(ctx.grouped)?;

@@ -42,7 +42,7 @@ if [ -n "$_shell" ]; then
     [ "$_shell" != -l ] || set -- /bin/sh -c 'cd 2> /dev/null; exec "$@"' sudo "$@"
 fi
 [ "$SUDO_UID$_uid" != 00 ] || [ -n "$_group" ] || exec env "$@"
-command -v setpriv > /dev/null || fail 'changing the user takes setpriv, of util-linux, which this image lacks'
+case $(setpriv --help 2>&1) in *--reuid*) ;; *) fail 'changing the user takes setpriv, of util-linux, which this image lacks' ;; esac
 set -- --reuid="$_uid" --regid="${_group:-$_gid}" --init-groups --inh-caps=-setuid,-setgid env "$@"
 setpriv "$1" true 2> /dev/null || fail 'only root and commands of "prismctl sandbox exec --user" can change their user, and only where sandboxes have several'
 exec setpriv "$@"

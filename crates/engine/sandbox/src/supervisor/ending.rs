@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use prism_sys::process::{self, Ended};
+use prism_sys::process::Ended;
 use prism_sys::table::State;
 use prism_types::{GRACE, Millis, RunId, RunReport, StopCause};
 
@@ -276,11 +276,9 @@ impl Supervisor {
         }
         let rest = procfs::descendants(run.pid);
         if run.kind == Kind::Plain {
-            let _ = process::kill(run.pid.cast_signed(), libc::SIGTERM);
+            self.signal_all(&[run.pid], libc::SIGTERM);
         }
-        for pid in rest {
-            let _ = process::kill(pid.cast_signed(), libc::SIGTERM);
-        }
+        self.signal_all(&rest, libc::SIGTERM);
     }
 
     /// Whether a command or plain run whose program is over goes on, since others in it live: left by it, or asked to end too and still saving

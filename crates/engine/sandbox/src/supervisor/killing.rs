@@ -1,6 +1,9 @@
 //! Killing all that a run has started, with or without a pid namespace or a group of its own.
 
-use prism_sys::process;
+use std::os::unix::fs::MetadataExt;
+
+use prism_sys::process::{self, Fork};
+use rustix::process::Uid;
 
 use super::run::{Kind, Run};
 use super::state::Supervisor;
@@ -37,9 +40,9 @@ impl Supervisor {
         // First the program, so that it does not live to see the others die. A sandbox's first process takes its whole pid
         // namespace with it.
         let pid = run.pid;
-        let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
+        self.signal_all(&[pid], libc::SIGKILL);
         if !alone {
-            kill_all(&rest);
+            self.signal_all(&rest, libc::SIGKILL);
             self.kill_rest(run);
         }
         self.busy.insert(pid);
@@ -77,14 +80,33 @@ impl Supervisor {
                 driver.kill(&group.name);
             }
         } else {
-            kill_all(&self.ungrouped_rest(run));
+            self.signal_all(&self.ungrouped_rest(run), libc::SIGKILL);
         }
         let _ = process::kill(-run.pid.cast_signed(), libc::SIGKILL);
     }
-}
 
-fn kill_all(pids: &[u32]) {
-    for pid in pids {
-        let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
+    /// Signals processes of a run, whichever user they have become.
+    pub(super) fn signal_all(&self, pids: &[u32], signal: i32) {
+        for pid in pids {
+            let sent = process::kill(pid.cast_signed(), signal);
+            if sent.is_err_and(|e| e.raw_os_error() == Some(libc::EPERM)) {
+                self.signal_as_its_user(*pid, signal);
+            }
+        }
+    }
+
+    /// Root of a container may lack the power to signal other users, and have that to become one, as the program did.
+    fn signal_as_its_user(&self, pid: u32, signal: i32) {
+        let Ok(found) = std::fs::metadata(format!("/proc/{pid}")) else {
+            return;
+        };
+        match process::fork(self.proof, 0, None) {
+            Ok(Fork::Child) => {
+                let _ = rustix::thread::set_thread_uid(Uid::from_raw(found.uid()));
+                process::exit(i32::from(process::kill(pid.cast_signed(), signal).is_err()))
+            }
+            Ok(Fork::Parent(child)) => drop(process::reap(Some(child), true)),
+            Err(_) => {}
+        }
     }
 }

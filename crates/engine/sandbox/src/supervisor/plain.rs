@@ -11,6 +11,7 @@ use prism_sys::table::Entry;
 use prism_sys::vfork::{Setup, Start, Step};
 use prism_types::Bytes;
 
+use super::shared_limits::SharedLimits;
 use super::state::Supervisor;
 use crate::child::{self, Each, Stdio, own_directory};
 use crate::slots::Slot;
@@ -69,6 +70,14 @@ impl Supervisor {
         let program = launch.program.as_ref()?;
         let is_sent = !launch.files.is_empty() || !launch.layers.is_empty();
         if self.user.is_some() || program.tty.is_some() || is_sent {
+            return None;
+        }
+        // It has to be killed for memory before the server is, and processes that share memory have one score for that.
+        if self
+            .shared_limits
+            .as_ref()
+            .is_some_and(SharedLimits::has_memory_limit)
+        {
             return None;
         }
         let own;

@@ -131,13 +131,15 @@ impl Worker {
         };
         facts.isolation |= config.plain_instead == crate::PlainInstead::All;
         facts.images = self.shared.files.images().unwrap_or_default();
+        let capacity = config
+            .capacity
+            .unwrap_or_else(|| facts::capacity(&config.data_dir));
+        self.offered_disk = capacity.disk.0;
         Hello {
             node: config.node,
             name: config.name.clone(),
             labels: config.labels.clone(),
-            capacity: config
-                .capacity
-                .unwrap_or_else(|| facts::capacity(&config.data_dir)),
+            capacity,
             facts,
             tasks,
             sandboxes,

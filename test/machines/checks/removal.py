@@ -24,7 +24,7 @@ def accounts_have_sandboxes():
     return tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 11)
 
 
-@check("programs in an account's sandboxes have time to save at its logout", on="trixie-root")
+@check("programs in an account's sandboxes have time to save at its logout", accounts_have_sandboxes(), on="trixie-root")
 def logout():
     saves = "trap 'sleep 1; echo all > saved; exit' TERM; touch begun; sleep 500 & wait"
     with open("/tmp/saves", "w", encoding="utf-8") as file:

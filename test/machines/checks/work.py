@@ -71,7 +71,7 @@ def volume():
     assert "show it read-only" in said, said
 
 
-@check("root's task is told why it cannot use the folder of an account with a large id", ROOT, on="trixie-root")
+@check("root's task is told why it cannot use the folder of an account with a large id", ROOT and KERNEL >= (5, 12), on="trixie-root")
 def large_id():
     run("install -d -o 1234567 large")
     said = run("prismctl run --local --volume large:/data -o json -- touch /data/file", status=1)

@@ -156,9 +156,9 @@ def own_path():
 
 @check("the advice for an editable package works", OPEN)
 def editable():
-    run("""mkdir -p code env/bin; touch code/own.py; ln -s /usr/bin/python3 env/bin/python; echo 'home = /usr/bin' > env/pyvenv.cfg
+    run("""mkdir -p code env/bin; touch code/edited.py; ln -s /usr/bin/python3 env/bin/python; echo 'home = /usr/bin' > env/pyvenv.cfg
         site=$(env/bin/python -c 'import site; print(site.getsitepackages()[0])'); mkdir -p $site; echo $PWD/code > $site/own.pth""")
-    task = "prismctl run --local --volume env {} -- env/bin/python -c 'import own'"
+    task = "prismctl run --local --volume env {} -- env/bin/python -c 'import edited'"
     volume = re.search(r"--volume \S+", " ".join(run(task.format(""), status=1).split()))
     run(task.format(volume[0]))
 

@@ -132,11 +132,11 @@ verdict "root that may not signal other users ends a task that has become one" t
     prism-checks:image sh -c 'prismctl run --time-limit 2s -- setpriv --reuid 1000 sleep 90 2>&1 | grep timeout'
 for filter in unconfined "$run/old.json"; do
     verdict "work is killed for memory before the server (${filter##*/})" docker run --rm --network none --memory 500m --security-opt "seccomp=$filter" \
-        prism-checks:image sh -c 'prismctl run -- cat /proc/self/oom_score_adj | grep -x 1000'
+        prism-checks:image sh -c 'prismctl run -- cat /proc/self/oom_score_adj | grep -x 256'
 done
 verdict "tasks see what is mounted in the container later" timeout 120 docker run --rm --network none --cap-add SYS_ADMIN \
     --security-opt seccomp=unconfined --security-opt apparmor=unconfined prism-checks:image sh -ec '
-    prismd --bootstrap --allow-plain --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
+    /usr/share/prism/container-entrypoint --allow-plain & until prismctl info; do sleep 0.2; done
     mount -t tmpfs later /mnt; touch /mnt/there; prismctl run --isolation none -- ls /mnt/there'
 verdict "a server offers the disk that has become free" timeout 120 docker run --rm --network none --security-opt seccomp=unconfined \
     --tmpfs /var/lib/prism:size=400m,exec prism-checks:image sh -ec 'head -c 200M /dev/zero > /var/lib/prism/large
@@ -149,6 +149,8 @@ verdict "root that has lost its powers over ids is told which, and what of befor
     grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
 mv "$run/hardened" "$run/before" && cp -R --preserve=mode "$run/before" "$run/hardened"
 verdict "a copy of the data that has lost owners and attributes is told of" grep 'without its owners.*without its attributes' <(hardened 2> /dev/null)
+verdict "so is data of a server that had other powers" grep 'earlier server of this data lacked' \
+    <(hardened --cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined 2> /dev/null)
 
 server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
 verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'

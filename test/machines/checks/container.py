@@ -184,6 +184,12 @@ def default_acl():
     assert "-rw------- " in said and "plain" not in said, said
 
 
+@check("a program under `timeout` has its time to save", PLAIN)
+def under_timeout():
+    run("""mkdir saves; echo 'trap "sleep 1; touch saves/all; exit" TERM; sleep 100 & wait' > saves/it.sh""")
+    run("prismctl run --local --time-limit 3s --volume saves -- 'timeout 1h sh saves/it.sh; echo done'; test -e saves/all")
+
+
 @check("the files of a ConfigMap are sent once", PLAIN)
 def config_map():
     run("mkdir -p map/..2026_01 && touch map/..2026_01/a && ln -s ..2026_01 map/..data && ln -s ..data/a map/a")

@@ -31,6 +31,26 @@ pub fn attributes_lost(home: &Path, is_root: bool) -> Option<Capability> {
         .then(|| lost("attributes", what, &file))
 }
 
+/// The same where they are there, but of the class that this supervisor's overlays do not read.
+pub fn powers_changed(home: &Path, is_root: bool) -> Option<Capability> {
+    let (class, had) = if is_root {
+        ("user", "lacked")
+    } else {
+        ("trusted", "had")
+    };
+    let file = home.join(format!("{class}-attributes"));
+    file.exists().then(|| Capability {
+        name: "same-powers".into(),
+        works: false,
+        found: format!("an earlier server of this data {had} root's powers to mount (SYS_ADMIN and NET_ADMIN)"),
+        lost: format!(
+            "in its sandboxes, what was removed with a folder of their image is there again: start it as before, and take snapshots to go on from, or if none is needed, remove {}",
+            file.display()
+        ),
+        required: false,
+    })
+}
+
 /// The file, if it is there from before. Else it is made and marked, where that can be done.
 fn witness(file: &Path, mark: impl FnOnce() -> io::Result<()>) -> Option<fs::Metadata> {
     let found = fs::metadata(file).ok();

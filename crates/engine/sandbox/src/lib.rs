@@ -25,6 +25,7 @@ mod hints;
 mod host_mounts;
 mod login;
 mod maker;
+mod oom_score;
 mod owners;
 mod private;
 mod probe;

@@ -29,6 +29,7 @@ pub struct Family {
     pub parent: u32,
     pub group: u32,
     pub session: u32,
+    pub is_zombie: bool,
     /// The group that has its terminal, if it has one.
     pub foreground: Option<u32>,
 }
@@ -44,6 +45,7 @@ pub fn family(pid: u32) -> Option<Family> {
         parent: number(1)?,
         group: number(2)?,
         session: number(3)?,
+        is_zombie: fields.first() == Some(&"Z"),
         foreground: number(5).filter(|group| *group > 1),
     })
 }
@@ -81,9 +83,18 @@ pub fn name(pid: u32) -> Option<String> {
 
 /// Everything in a process group.
 pub fn in_process_group(group: u32) -> Vec<u32> {
+    all_with(|family| family.group == group)
+}
+
+/// Everything that lives in a session, whichever group it has made for itself, as `timeout` does.
+pub fn in_session(session: u32) -> Vec<u32> {
+    all_with(|family| family.session == session && !family.is_zombie)
+}
+
+fn all_with(is_wanted: impl Fn(Family) -> bool) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| family(*pid).is_some_and(|f| f.group == group))
+    pids.filter(|pid| family(*pid).is_some_and(&is_wanted))
         .collect()
 }
 

@@ -255,10 +255,10 @@ fn begin(
     Ok(Some(pid))
 }
 
-/// Without a group of its own it shares a limit on memory with the server, and the kernel is to kill work first.
+/// Puts this process under the limits of its run, or where it has no group, before the server among those that the kernel may kill.
 fn join_group(ctx: &Context<'_>, joins: &[BorrowedFd<'_>]) -> Step<()> {
     if !ctx.grouped {
-        let _then_the_largest_goes = std::fs::write("/proc/self/oom_score_adj", "1000");
+        crate::oom_score::raise();
     }
     cgroup::join(joins).step("join the cgroup")
 }

@@ -162,7 +162,6 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     close_others(ready).map_err(|e| format!("close inherited descriptors: {e}"))?;
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
     become_killable();
-    follow_container_mounts();
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
     let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
@@ -206,14 +205,6 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
         .args([uid.to_string(), gid.to_string()])
         .exec();
     Err(format!("start again inside the user namespace: {error}"))
-}
-
-/// Lets what is mounted in a container later, such as a bucket, reach the namespace that work gets, as it does under systemd.
-fn follow_container_mounts() {
-    if crate::in_container() {
-        let shared = libc::MS_REC | libc::MS_SHARED;
-        let _mostly_nobody_may_mount = mounts::mount("none", Path::new("/"), "none", shared, "");
-    }
 }
 
 /// Work inherits this. What the kernel may not kill, as with a service's `OOMScoreAdjust=-1000`, hangs at its memory limit.

@@ -59,14 +59,22 @@ impl Supervisor {
         if run.pid == 0 || self.own_group(run).is_some() {
             return Vec::new();
         }
-        procfs::descendants(run.pid)
+        let mut rest = procfs::descendants(run.pid);
+        if run.ending.is_some() && run.over.is_some() {
+            rest.extend(procfs::in_session(run.pid));
+        }
+        rest
     }
 
     /// Whether something lives that a plain run's program, which is over, has left.
     pub(super) fn rest_lives(&self, run: &Run) -> bool {
         match self.own_group(run) {
             Some((driver, group)) => !driver.is_empty(group),
-            None => process::kill(-run.pid.cast_signed(), 0).is_ok(),
+            // All processes are looked at only for one that was told to end: its others need their time to save.
+            None => {
+                process::kill(-run.pid.cast_signed(), 0).is_ok()
+                    || run.ending.is_some() && !procfs::in_session(run.pid).is_empty()
+            }
         }
     }
 

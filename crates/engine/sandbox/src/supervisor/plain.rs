@@ -11,7 +11,6 @@ use prism_sys::table::Entry;
 use prism_sys::vfork::{Setup, Start, Step};
 use prism_types::Bytes;
 
-use super::shared_limits::SharedLimits;
 use super::state::Supervisor;
 use crate::child::{self, Each, Stdio, own_directory};
 use crate::slots::Slot;
@@ -73,11 +72,7 @@ impl Supervisor {
             return None;
         }
         // It has to be killed for memory before the server is, and processes that share memory have one score for that.
-        if self
-            .shared_limits
-            .as_ref()
-            .is_some_and(SharedLimits::has_memory_limit)
-        {
+        if self.driver.is_none() && crate::oom_score::handicap().is_some() {
             return None;
         }
         let own;

@@ -39,11 +39,6 @@ impl SharedLimits {
         }
     }
 
-    /// Whether there was one on memory at the start.
-    pub fn has_memory_limit(&self) -> bool {
-        self.memory.limit.is_some()
-    }
-
     /// What a report says of them.
     pub fn told(hits: Hits, report: &RunReport) -> Vec<String> {
         let mut notes = Vec::new();

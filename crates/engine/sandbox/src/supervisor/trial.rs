@@ -74,6 +74,7 @@ impl Supervisor {
         if works {
             let is_root = self.user.is_none();
             all.extend(crate::copied::attributes_lost(&self.home.dir, is_root));
+            all.extend(crate::copied::powers_changed(&self.home.dir, is_root));
         }
         if works && self.template.shares_proc {
             all.push(shared_proc());

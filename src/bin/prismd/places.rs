@@ -12,7 +12,7 @@ use crate::settings::Mode;
 pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, String> {
     let is_named = given.is_some();
     let data = given.map_or_else(|| default_data_dir(mode), whole)?;
-    if let Some(why) = dead_link(&data).filter(|_| is_named) {
+    if let Some(why) = dirs::dead_link(&data).filter(|_| is_named) {
         return Err(format!("{why}: is its disk mounted?"));
     }
     let has_data = |dir: &Path| dir.join("format").exists();
@@ -29,21 +29,9 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
     }
 }
 
-/// The link on the way to a directory that leads nowhere.
-fn dead_link(data: &Path) -> Option<String> {
-    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
-    let mut missing = data.ancestors().filter(leads_nowhere);
-    let (link, to) = missing.find_map(|dir| Some((dir, dir.read_link().ok()?)))?;
-    Some(format!(
-        "{} is a link to {}, which is not there",
-        link.display(),
-        to.display()
-    ))
-}
-
 /// What to say and to do where a start failed with this code because the data is on a missing disk, or another account's or another container's.
 pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
-    let dead_link = dead_link(data);
+    let dead_link = dirs::dead_link(data);
     let (why, next) = if let Some(why) = &dead_link {
         (why.as_str(), "mount its disk".to_owned())
     } else if code == Fault::DataDir.as_code() && crate::notify::is_service() && is_read_only(data)

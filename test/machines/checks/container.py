@@ -184,10 +184,13 @@ def default_acl():
     assert "-rw------- " in said and "plain" not in said, said
 
 
-@check("a program under `timeout` has its time to save", PLAIN)
+@check("a program in a group or session of its own has its time to save, and is not left running", PLAIN)
 def under_timeout():
     run("""mkdir saves; echo 'trap "sleep 1; touch saves/all; exit" TERM; sleep 100 & wait' > saves/it.sh""")
-    run("prismctl run --local --time-limit 3s --volume saves -- 'timeout 1h sh saves/it.sh; echo done'; test -e saves/all")
+    for own in ("timeout 1h", "setsid -w"):
+        run(f"prismctl run --local --time-limit 3s --volume saves -- '{own} sh saves/it.sh; echo done'; rm saves/all")
+    said = run("prismctl run --local --name leaves -- 'timeout 90 sleep 80 > /dev/null 2>&1 & sleep 1'; prismctl job results leaves")
+    assert "left 2 programs running" in " ".join(said.split()), said
 
 
 @check("the files of a ConfigMap are sent once", PLAIN)

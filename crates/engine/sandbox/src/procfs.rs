@@ -83,18 +83,9 @@ pub fn name(pid: u32) -> Option<String> {
 
 /// Everything in a process group.
 pub fn in_process_group(group: u32) -> Vec<u32> {
-    all_with(|family| family.group == group)
-}
-
-/// Everything that lives in a session, whichever group it has made for itself, as `timeout` does.
-pub fn in_session(session: u32) -> Vec<u32> {
-    all_with(|family| family.session == session && !family.is_zombie)
-}
-
-fn all_with(is_wanted: impl Fn(Family) -> bool) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| family(*pid).is_some_and(&is_wanted))
+    pids.filter(|pid| family(*pid).is_some_and(|f| f.group == group))
         .collect()
 }
 

@@ -37,6 +37,8 @@ pub struct Setup<'a> {
     pub streams: [BorrowedFd<'a>; 3],
     /// Its file mode creation mask.
     pub umask: u32,
+    /// Whether it begins a session, and not only a process group.
+    pub own_session: bool,
 }
 
 /// What the new process was doing when it failed.
@@ -77,6 +79,7 @@ struct Inner {
     directory: i32,
     streams: [i32; 3],
     umask: u32,
+    own_session: bool,
     entry: &'static Entry,
     paths: Vec<*const c_char>,
     argv: Vec<*const c_char>,
@@ -134,6 +137,7 @@ impl Start {
             directory: setup.directory.as_raw_fd(),
             streams: setup.streams.map(|fd| fd.as_raw_fd()),
             umask: setup.umask,
+            own_session: setup.own_session,
             entry,
             paths,
             argv,
@@ -278,9 +282,11 @@ fn become_program(inner: &Inner) -> i32 {
             let wait = libc::FUTEX_WAIT as usize;
             call(libc::SYS_futex, [hold.as_ptr() as usize, wait, 1, 0, 0]);
         }
-        // No session of its own: where the kernel groups sessions for its scheduler, such a group is made and freed each time.
-        // Without a terminal, a process group does the same.
-        call(libc::SYS_setpgid, [0; 5]);
+        // A session costs: where the kernel groups sessions for its scheduler, such a group is made and freed each time.
+        match inner.own_session {
+            true => call(libc::SYS_setsid, [0; 5]),
+            false => call(libc::SYS_setpgid, [0; 5]),
+        };
         if let Some((size, mask)) = processors::for_program(inner.entry) {
             call(libc::SYS_sched_setaffinity, [0, size, mask, 0, 0]);
         }

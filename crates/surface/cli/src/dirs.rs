@@ -215,6 +215,18 @@ pub fn of_another(dir: &Path) -> Option<String> {
     ))
 }
 
+/// The link on the way to a directory that leads nowhere.
+pub fn dead_link(data: &Path) -> Option<String> {
+    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
+    let mut missing = data.ancestors().filter(leads_nowhere);
+    let (link, to) = missing.find_map(|dir| Some((dir, dir.read_link().ok()?)))?;
+    Some(format!(
+        "{} is a link to {}, which is not there",
+        link.display(),
+        to.display()
+    ))
+}
+
 /// The directory of the supervisor of this data and its owner, if that is another account. It has to be one's own, whatever its mode.
 pub fn supervisor_of_another(data: &Path) -> Option<(PathBuf, u32)> {
     let own = rustix::process::geteuid().as_raw();

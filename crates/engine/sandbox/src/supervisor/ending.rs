@@ -274,11 +274,21 @@ impl Supervisor {
             Kind::Sandbox => return self.terminate_sandbox(index),
             Kind::Task | Kind::Plain => {}
         }
-        let rest = procfs::descendants(run.pid);
-        if run.kind == Kind::Plain {
-            self.signal_all(&[run.pid], libc::SIGTERM);
+        let mut all = procfs::descendants(run.pid);
+        if run.kind == Kind::Task {
+            return self.signal_all(&all, libc::SIGTERM);
         }
-        self.signal_all(&rest, libc::SIGTERM);
+        all.insert(0, run.pid);
+        all.extend(super::killing::orphans_of(run));
+        // By these they are known once their parents are gone.
+        let session = |pid: u32| procfs::family(pid).map(|family| family.session);
+        let of_all_runs = session(std::process::id());
+        let sessions = all.iter().filter_map(|pid| session(*pid));
+        let sessions = sessions.filter(|own| Some(*own) != of_all_runs).collect();
+        self.signal_all(&all, libc::SIGTERM);
+        if let Some(run) = self.run(index) {
+            run.sessions = sessions;
+        }
     }
 
     /// Whether a command or plain run whose program is over goes on, since others in it live: left by it, or asked to end too and still saving

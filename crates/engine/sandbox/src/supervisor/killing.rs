@@ -6,6 +6,7 @@ use prism_sys::process::{self, Fork};
 use rustix::process::Uid;
 
 use super::run::{Kind, Run};
+use super::signals::with_descendants;
 use super::state::Supervisor;
 use crate::cgroup::{Driver, Group};
 use crate::procfs;
@@ -59,22 +60,14 @@ impl Supervisor {
         if run.pid == 0 || self.own_group(run).is_some() {
             return Vec::new();
         }
-        let mut rest = procfs::descendants(run.pid);
-        if run.ending.is_some() && run.over.is_some() {
-            rest.extend(procfs::in_session(run.pid));
-        }
-        rest
+        [procfs::descendants(run.pid), orphans_of(run)].concat()
     }
 
     /// Whether something lives that a plain run's program, which is over, has left.
     pub(super) fn rest_lives(&self, run: &Run) -> bool {
         match self.own_group(run) {
             Some((driver, group)) => !driver.is_empty(group),
-            // All processes are looked at only for one that was told to end: its others need their time to save.
-            None => {
-                process::kill(-run.pid.cast_signed(), 0).is_ok()
-                    || run.ending.is_some() && !procfs::in_session(run.pid).is_empty()
-            }
+            None => process::kill(-run.pid.cast_signed(), 0).is_ok() || !orphans_of(run).is_empty(),
         }
     }
 
@@ -117,4 +110,17 @@ impl Supervisor {
             Err(_) => {}
         }
     }
+}
+
+/// What a plain run has started and lost, parents first: in its session, whichever process group that has made for itself as `timeout` does,
+/// or in one that it had when it was told to end. Orphans fall to whom this process has fallen to.
+pub(super) fn orphans_of(run: &Run) -> Vec<u32> {
+    let heir = std::os::unix::process::parent_id();
+    let is_its = |family: procfs::Family| {
+        !family.is_zombie && (family.session == run.pid || run.sessions.contains(&family.session))
+    };
+    let all = procfs::children(heir).into_iter();
+    let own =
+        all.filter(|pid| *pid != std::process::id() && procfs::family(*pid).is_some_and(is_its));
+    own.flat_map(with_descendants).collect()
 }

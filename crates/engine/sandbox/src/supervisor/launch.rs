@@ -244,11 +244,9 @@ impl Supervisor {
         } else {
             let entry = &self.table[index];
             // An emulator makes no process that shares memory.
-            let is_possible = |started: &std::io::Result<_>| !matches!(started, Err(e) if e.raw_os_error() == Some(libc::EINVAL));
-            if let Some(started) = self
-                .start_apart(entry, launch, slot, &stdio)
-                .filter(is_possible)
-            {
+            let is_invalid = |e: &std::io::Error| e.raw_os_error() == Some(libc::EINVAL);
+            let started = self.start_apart(entry, launch, slot, &stdio);
+            if let Some(started) = started.filter(|s| !s.as_ref().is_err_and(is_invalid)) {
                 let (started, pid) = started?;
                 apart = Some(started);
                 Fork::Parent(pid)

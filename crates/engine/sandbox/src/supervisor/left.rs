@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use prism_sys::process;
 use prism_sys::table::State;
 
+use super::killing::orphans_of;
 use super::run::Kind;
 use super::state::{Alarm, Supervisor};
 use crate::procfs;
@@ -57,11 +58,20 @@ impl Supervisor {
         }
         let (pid, plain) = (run.pid, run.kind == Kind::Plain);
         let rest = match plain {
-            // Its number may be another's by now; that of its process group is not while somebody is in it.
-            true => procfs::in_process_group(pid),
+            true => {
+                // Its number may be another's by now; that of its process group is not while somebody is in it.
+                let mut rest = [procfs::in_process_group(pid), orphans_of(run)].concat();
+                rest.sort_unstable();
+                rest.dedup();
+                rest
+            }
             false => procfs::descendants(pid),
         };
         if rest.is_empty() {
+            // What only its control group holds ends with that.
+            if plain {
+                self.alarm(id, grace, Alarm::Kill);
+            }
             return;
         }
         run.trouble.get_or_insert(told(&rest));

@@ -108,6 +108,8 @@ impl Supervisor {
             directory: directory.as_fd(),
             streams: [end(&stdio.input), end(&stdio.output), end(&stdio.error)],
             umask: child::own_umask(),
+            // Without a control group, what it has started is known by that.
+            own_session: grouped.is_none(),
         };
         let name = program.argv.first().cloned().unwrap_or_default();
         let dir = program.cwd.clone();

@@ -92,7 +92,7 @@ impl Supervisor {
     }
 }
 
-fn with_descendants(pid: u32) -> impl Iterator<Item = u32> {
+pub(super) fn with_descendants(pid: u32) -> impl Iterator<Item = u32> {
     std::iter::once(pid).chain(procfs::descendants(pid))
 }
 

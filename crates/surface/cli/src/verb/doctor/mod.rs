@@ -58,6 +58,9 @@ fn on_disk(dir: &Path) -> Option<Capability> {
 /// What works with data in a directory, and on disk also where a server has it.
 fn look(dir: &Path) -> Vec<Capability> {
     let mut all = prism_sandbox::probe(dir);
+    if let Some((why, first)) = dirs::dead_link(dir).zip(all.first_mut()) {
+        first.found = why;
+    }
     let server = &server_data().unwrap_or_else(|| dir.to_owned());
     let device = |path: &Path| {
         let there = path.ancestors().find_map(|p| std::fs::metadata(p).ok());

@@ -282,10 +282,12 @@ impl Home {
                 self.dir.display()
             ),
         )
-        .next(match crate::dirs::of_another(&self.dir) {
-            Some(whose) => format!("{whose}; or choose another place with XDG_STATE_HOME"),
-            None => "choose another place with XDG_STATE_HOME".to_owned(),
-        })
+        .next(
+            match dirs::dead_link(&self.dir).or_else(|| dirs::of_another(&self.dir)) {
+                Some(whose) => format!("{whose}; or choose another place with XDG_STATE_HOME"),
+                None => "choose another place with XDG_STATE_HOME".to_owned(),
+            },
+        )
     }
 }
 

@@ -142,7 +142,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: each of them, 10 minutes with --long, or PRISM_CHAOS_MINUTES",
+        about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
         lane: Lane::Third,
         run: chaos,
@@ -398,7 +398,7 @@ fn chaos(session: &Session<'_>) -> Result<Outcome> {
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
         Err(_) if super::is_long() => 10,
-        Err(_) => 1,
+        Err(_) => 2,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));

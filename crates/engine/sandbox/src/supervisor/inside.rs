@@ -6,10 +6,11 @@ use prism_runtime::{Exec, Limits};
 use prism_sys::process::{self, Fork};
 use prism_types::{Bytes, MilliCpu, RunId, RunReport, StopCause};
 
-use super::launch::{Ends, check_program, fresh, streams};
+use super::launch::{check_program, fresh};
 use super::run::{Kind, Phase};
 use super::shortage::{Asked, NOT_STARTED};
 use super::state::{Supervisor, now};
+use super::streams::{Ends, streams};
 use crate::cgroup::{Driver, Group};
 use crate::child::{self, Each};
 use crate::maker::{Brought, Work};

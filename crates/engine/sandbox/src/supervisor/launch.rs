@@ -1,7 +1,7 @@
-//! Beginning runs: out of the queue, a slot, streams, a fork; and hearing from the child how far it came.
+//! Beginning runs: out of the queue, a slot, streams, a fork.
 
 use std::cmp::Reverse;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -9,34 +9,26 @@ use std::time::{Duration, Instant};
 use prism_faults::point;
 use prism_runtime::{Isolation, Launch, Limits, Program, RunEvent, Scratch};
 use prism_sys::process::{self, Fork};
-use prism_sys::table::State;
-use prism_types::{GRACE, Millis, RunId, RunReport, STDERR_VARIABLE, grace_of};
+use prism_types::{GRACE, Millis, RunId, RunReport, grace_of};
 use rustix::event::epoll::EventFlags;
-use rustix::fs::Mode;
 use rustix::pipe::{PipeFlags, pipe_with};
 
 use super::beginning::LOOK;
 use super::disk::Account;
-use super::journal::Record;
 use super::leases;
 use super::neighbours::Crowding;
-use super::output::{Input, Stream};
 use super::plain::Apart;
 use super::run::{Kind, Phase, Run};
 use super::shortage::Asked;
 use super::state::{Alarm, Supervisor, now};
-use super::token::{Token, unwatch, watch};
+use super::streams::{Ends, streams};
+use super::token::{Token, watch};
 use crate::child::{self, Context, Place, Stdio, Wake};
 use crate::maker::{Brought, Work};
 use crate::slots::{Needs, Slot};
 
 /// Most launches that wait.
 const MAX_QUEUED: usize = 200_000;
-
-/// Above this many live runs, the descriptors of a slot are given up while a task runs, or at once for a sandbox, which may live
-/// long. Below, the next run has the slot as it is.
-const PARK_ABOVE: usize = 1_000;
-const PARK_SANDBOXES_ABOVE: usize = 200;
 
 /// How many children are prepared at once: enough to keep the processors busy while some wait for the kernel's grace periods.
 pub(super) fn preparing_at_once() -> usize {
@@ -50,15 +42,6 @@ struct Begun {
     stdio: Stdio,
     side: Fork,
     apart: Option<Apart>,
-}
-
-/// Our ends of a run's streams.
-#[derive(Default)]
-pub(super) struct Ends {
-    pub(super) streams: [Option<Stream>; 2],
-    input: Option<Input>,
-    terminal_socket: Option<OwnedFd>,
-    beginning: Option<OwnedFd>,
 }
 
 impl Supervisor {
@@ -348,142 +331,6 @@ impl Supervisor {
             self.timers.push(Reverse((at, id, what)));
         }
     }
-
-    /// Looks at what children have told.
-    pub(super) fn hear_children(&mut self) {
-        let mut count = [0; 8];
-        let _ = rustix::io::read(&self.wake, &mut count);
-        self.hear_news();
-        self.note_made();
-        self.end_unmade();
-        let now = Instant::now();
-        for index in self.starting.clone() {
-            match self.table[index].state() {
-                State::Running(pid) if self.is_looked_at(index, now) => self.begin(index, pid),
-                State::Ended { .. } | State::Left { .. } => self.begin(index, 0),
-                State::Running(_) | State::Preparing | State::Failed(_) => {}
-            }
-        }
-        if self.programs.is_none() {
-            self.look_for_left();
-        }
-        self.give_lanes();
-    }
-
-    /// Gives the lanes of tasks whose program is over to those that are held.
-    fn give_lanes(&mut self) {
-        let over = |index: &usize| matches!(self.table[*index].state(), State::Ended { .. });
-        let (over, live) = std::mem::take(&mut self.in_lanes)
-            .into_iter()
-            .partition(over);
-        self.in_lanes = live;
-        let over: Vec<usize> = over;
-        for index in over {
-            let Some(run) = self.run(index).filter(|run| !run.lane_given) else {
-                continue;
-            };
-            run.lane_given = true;
-            let id = run.id.clone();
-            self.queue.over(&id);
-            self.release();
-        }
-    }
-
-    /// A run's program runs (or, without one, its sandbox is ready): its streams are read, and it is told.
-    pub(super) fn begin(&mut self, index: usize, told: u32) {
-        let over = matches!(self.table[index].state(), State::Ended { .. });
-        let epoll = self.epoll.as_fd();
-        if let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut)
-            && run.phase == Phase::Starting
-            && !over
-        {
-            run.watched = true;
-            for (n, stream) in run.streams.iter().enumerate() {
-                if let Some(stream) = stream {
-                    let token = Token::Stream(index, n);
-                    watch(epoll, stream.fd(), token, EventFlags::IN);
-                }
-            }
-        }
-        self.announce(index, told);
-    }
-
-    /// Tells that a run has begun; it may be over already.
-    pub(super) fn announce(&mut self, index: usize, told: u32) {
-        self.starting.retain(|i| *i != index);
-        // It may have been made and have told of it since numbers were looked at last.
-        self.note_one_made(index);
-        let live = self.by_id.len();
-        let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
-            return;
-        };
-        if run.phase == Phase::Running {
-            return;
-        }
-        run.phase = Phase::Running;
-        run.look = None;
-        self.shortage.has_begun(&run.id);
-        if matches!(run.kind, Kind::Exec(_)) {
-            run.pid = told;
-            self.by_pid.insert(told, index);
-            self.busy.insert(told);
-        }
-        if run.kind == Kind::Sandbox && run.ending.is_none() {
-            self.busy.remove(&run.pid);
-        }
-        let many = match run.kind {
-            Kind::Sandbox => PARK_SANDBOXES_ABOVE,
-            _ => PARK_ABOVE,
-        };
-        if live > many
-            && let Some(slot) = &mut run.slot
-        {
-            slot.park();
-        }
-        let (id, sandbox) = (run.id.clone(), run.kind == Kind::Sandbox);
-        let unwanted = run.ending.is_some();
-        self.events.push(RunEvent::Started {
-            id: id.clone(),
-            at: run.started,
-            pid: run.pid,
-        });
-        self.journal.note(&Record::Run(run.observed()));
-        if sandbox {
-            self.exec_early(id);
-        }
-        if unwanted {
-            self.kill(index);
-        }
-        if let Some(ended) = self.stray.remove(&told).filter(|_| told != 0) {
-            self.on_exit(ended);
-        }
-    }
-
-    /// The terminal of a run has come.
-    pub(super) fn take_terminal(&mut self, index: usize) {
-        let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
-            return;
-        };
-        let Some(socket) = run.terminal_socket.take() else {
-            return;
-        };
-        unwatch(self.epoll.as_fd(), socket.as_fd());
-        let Ok(Some(master)) = prism_sys::stdio::receive_fd(socket.as_fd()) else {
-            return;
-        };
-        let nonblocking = rustix::io::ioctl_fionbio(&master, true).is_ok();
-        let copies = (master.try_clone(), master.try_clone());
-        if let ((Ok(reader), Ok(writer)), true) = (copies, nonblocking) {
-            let mut stream = Stream::new(reader, &run.logs, "stdout", run.log_bytes);
-            stream.expect_reader(run.since + super::inside::READER_COMES);
-            let token = Token::Stream(index, 0);
-            watch(self.epoll.as_fd(), stream.fd(), token, EventFlags::IN);
-            run.streams[0] = Some(stream);
-            run.watched = true;
-            run.input = Some(Input::new(writer));
-            run.terminal = Some(master);
-        }
-    }
 }
 
 fn kind_of(launch: &Launch) -> Kind {
@@ -537,51 +384,6 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         refused_before: 0,
         hits: super::shared_limits::Hits::default(),
     }
-}
-
-pub(super) fn streams(
-    program: Option<&Program>,
-    logs: &Path,
-    keep: u64,
-) -> std::io::Result<(Ends, Stdio)> {
-    let (mut ends, mut stdio) = (Ends::default(), Stdio::default());
-    let Some(program) = program else {
-        return Ok((ends, stdio));
-    };
-    if program.tty.is_some() {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-        ours.set_nonblocking(true)?;
-        ends.terminal_socket = Some(ours.into());
-        stdio.terminal = Some(theirs.into());
-        return Ok((ends, stdio));
-    }
-    // In a sandbox the pipes' owner is nobody, and programs open them anew by name: `echo >/dev/stderr`. Only who has one can name it.
-    let pipe = || {
-        let (from, to) = pipe_with(PipeFlags::CLOEXEC)?;
-        rustix::fs::fchmod(&to, Mode::from_raw_mode(0o666))?;
-        Ok::<_, std::io::Error>((from, to))
-    };
-    let ours = |fd: OwnedFd| rustix::io::ioctl_fionbio(&fd, true).map(|()| fd);
-    let (out, theirs) = pipe()?;
-    ends.streams[0] = Some(Stream::new(ours(out)?, logs, "stdout", keep));
-    stdio.output = Some(theirs);
-    if program
-        .env
-        .iter()
-        .any(|(name, to)| name == STDERR_VARIABLE && to == "stdout")
-    {
-        stdio.error = stdio.output.as_ref().map(OwnedFd::try_clone).transpose()?;
-    } else {
-        let (err, theirs) = pipe()?;
-        ends.streams[1] = Some(Stream::new(ours(err)?, logs, "stderr", keep));
-        stdio.error = Some(theirs);
-    }
-    if program.stdin {
-        let (theirs, input) = pipe()?;
-        ends.input = Some(Input::new(ours(input)?));
-        stdio.input = Some(theirs);
-    }
-    Ok((ends, stdio))
 }
 
 fn check(launch: &Launch) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! Whom the kernel kills first where work has no groups of its own, and shares a limit on memory with its server.
+//! Whom the kernel kills for memory: work may be, and before its server where the two share a limit.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use crate::cgroup::SharedLimit;
 
 /// By so much each process of work counts larger than it is: more than a server needs, and less than a program of somebody else that fills
 /// the container, which is to go before any work.
-const HANDICAP: u64 = 128 << 20;
+const EXTRA_BYTES: u64 = 128 << 20;
 /// The limit may be set at any time, and tasks begin by the thousand.
 const REREAD: Duration = Duration::from_secs(1);
 const SCORE: &str = "/proc/self/oom_score_adj";
@@ -16,20 +16,27 @@ thread_local! {
     static LAST: Cell<Option<(Instant, Option<u64>)>> = const { Cell::new(None) };
 }
 
-/// That in thousandths of the limit, if there is one.
-pub fn handicap() -> Option<u64> {
+/// For the supervisor, whose score work inherits. What the kernel may not kill, as with a service's `OOMScoreAdjust=-1000`, hangs at its memory limit.
+pub fn become_killable() {
+    if std::fs::read_to_string(SCORE).is_ok_and(|score| score.starts_with('-')) {
+        let _raising_takes_no_rights = std::fs::write(SCORE, "0");
+    }
+}
+
+/// What is added to the score of work, in thousandths of the limit, if there is one.
+pub fn of_work() -> Option<u64> {
     if let Some((_, found)) = LAST.get().filter(|(read, _)| read.elapsed() < REREAD) {
         return found;
     }
     let limit = SharedLimit::memory().limit;
-    let found = limit.map(|limit| (HANDICAP * 1_000).div_ceil(limit.max(1)));
+    let found = limit.map(|limit| (EXTRA_BYTES * 1_000).div_ceil(limit.max(1)));
     LAST.set(Some((Instant::now(), found)));
     found
 }
 
-/// Gives it to this process and those that it starts.
+/// Adds that for this process and those that it starts.
 pub fn raise() {
-    let Some(more) = handicap() else { return };
+    let Some(more) = of_work() else { return };
     let own = std::fs::read_to_string(SCORE).unwrap_or_default();
     let score = own.trim().parse::<u64>().unwrap_or(0) + more;
     let _then_the_largest_goes = std::fs::write(SCORE, score.min(1_000).to_string());

@@ -4,8 +4,6 @@ use std::fs;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::facts::quota_in;
-
 /// The time that was used and the time that there was, in one unit and since some start.
 pub(crate) fn now() -> Option<(u64, u64)> {
     of_container().or_else(jiffies)
@@ -18,6 +16,16 @@ fn read(name: &str) -> String {
 /// `QUOTA PERIOD` at the root of cgroup v1.
 pub(crate) fn quota_of_v1() -> String {
     read("cpu/cpu.cfs_quota_us") + &read("cpu/cpu.cfs_period_us")
+}
+
+/// Thousandths of a processor, of `QUOTA PERIOD`.
+pub(crate) fn quota_in(text: &str) -> Option<u32> {
+    let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
+    let share = numbers
+        .next()??
+        .saturating_mul(1000)
+        .checked_div(numbers.next()??)?;
+    u32::try_from(share).ok()
 }
 
 /// In microseconds of its quota. Only a container has one at the root of its groups.

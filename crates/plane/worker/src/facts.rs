@@ -8,7 +8,8 @@ use prism_runtime::{Capability, GROUPS, ON_DISK};
 use prism_types::{Bytes, MilliCpu, Resources};
 use rustix::io::Errno;
 
-use crate::{PlainInstead, cpu_time};
+use crate::PlainInstead;
+use crate::cpu_time::{self, quota_in};
 
 /// What this machine is.
 pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) -> NodeFacts {
@@ -178,17 +179,7 @@ fn milli_cpus() -> u32 {
         .max(whole)
 }
 
-/// Of `QUOTA PERIOD`.
-pub(crate) fn quota_in(text: &str) -> Option<u32> {
-    let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
-    let share = numbers
-        .next()??
-        .saturating_mul(1000)
-        .checked_div(numbers.next()??)?;
-    u32::try_from(share).ok()
-}
-
-/// The same of the whole machine.
+/// Memory in use and in all of the whole machine.
 fn of_machine() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let field = |name: &str| -> Option<u64> {

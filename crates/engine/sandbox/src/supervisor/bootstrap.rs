@@ -161,7 +161,7 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     rustix::process::setsid().map_err(|e| format!("start a session: {e}"))?;
     close_others(ready).map_err(|e| format!("close inherited descriptors: {e}"))?;
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
-    become_killable();
+    crate::oom_score::become_killable();
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
     let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
@@ -205,14 +205,6 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
         .args([uid.to_string(), gid.to_string()])
         .exec();
     Err(format!("start again inside the user namespace: {error}"))
-}
-
-/// Work inherits this. What the kernel may not kill, as with a service's `OOMScoreAdjust=-1000`, hangs at its memory limit.
-fn become_killable() {
-    const SCORE: &str = "/proc/self/oom_score_adj";
-    if fs::read_to_string(SCORE).is_ok_and(|score| score.starts_with('-')) {
-        let _raising_takes_no_rights = fs::write(SCORE, "0");
-    }
 }
 
 fn close_others(keep: &File) -> io::Result<()> {

@@ -72,7 +72,7 @@ impl Supervisor {
             return None;
         }
         // It has to be killed for memory before the server is, and processes that share memory have one score for that.
-        if self.driver.is_none() && crate::oom_score::handicap().is_some() {
+        if self.driver.is_none() && crate::oom_score::of_work().is_some() {
             return None;
         }
         let own;

@@ -7,7 +7,7 @@ use crate::output::text::quoted;
 use crate::unsent::ends_path;
 
 /// Whether a sandbox has that path of the machine.
-fn is_seen(path: &Path) -> bool {
+fn is_in_sandboxes(path: &Path) -> bool {
     let seen = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
     seen.iter().any(|top| path.starts_with(top))
 }
@@ -21,7 +21,8 @@ pub fn library_folder(message: &str) -> Option<String> {
         .split(|byte| *byte == 0)
         .filter_map(|text| std::str::from_utf8(text).ok())
         .map(Path::new);
-    let found = paths.find(|path| path.is_absolute() && path.ends_with(name) && !is_seen(path))?;
+    let found =
+        paths.find(|path| path.is_absolute() && path.ends_with(name) && !is_in_sandboxes(path))?;
     Some(found.parent()?.to_str()?.to_owned())
 }
 
@@ -42,7 +43,7 @@ pub fn shown_to_tasks(program: &Path) -> String {
     let needed = needed.into_iter().flatten();
     let needed = needed.flat_map(|path| [Some(path.clone()), path.canonicalize().ok()]);
     let mut volumes = Vec::new();
-    for path in needed.flatten().filter(|path| !is_seen(path)) {
+    for path in needed.flatten().filter(|path| !is_in_sandboxes(path)) {
         let volume = volume_with(&path);
         if !volumes.contains(&volume) {
             volumes.push(volume);
@@ -102,7 +103,7 @@ pub fn editable_sources(environment: &Path) -> Vec<String> {
     }
     // A project that has the environment in it cannot be a volume beside that.
     found.sort_by_key(|source| environment.starts_with(source));
-    found.retain(|source| Path::new(source).is_dir() && !is_seen(Path::new(source)));
+    found.retain(|source| Path::new(source).is_dir() && !is_in_sandboxes(Path::new(source)));
     found
 }
 

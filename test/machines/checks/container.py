@@ -150,6 +150,9 @@ def in_opt():
 @check("what a task writes to a volume by its path on the machine is kept")
 def own_path():
     run("mkdir kept; prismctl run --local --volume $PWD/kept -- \"mkdir -p $PWD/kept/a; touch $PWD/kept/a/new\"; test -e kept/a/new")
+    if ROOT:
+        disk = "/run/media/disk"
+        run(f"mkdir -p {disk}; prismctl run --local --volume {disk} -- touch {disk}/new; test -e {disk}/new")
     if OPEN:
         run("prismctl run --local --volume kept:kept:ro -- touch $PWD/kept/other", status=1)
 

@@ -101,8 +101,15 @@ pub fn show(sources: &[Source], root: &Path) -> Step<()> {
 
 /// Whether a volume can be seen at its own path too, as a plain process sees it: what a script writes there would else go with the task.
 fn is_free(root: &Path, own: &Path, sources: &[Source]) -> bool {
-    const OF_TASK: &[&str] = &["/dev", "/proc", "/run", "/sys", DEFAULT_DIRECTORY];
-    const WRITTEN_BY_ALL: &[&str] = &["/root", "/tmp", "/var/tmp"];
+    const OF_TASK: &[&str] = &[
+        "/dev",
+        "/proc",
+        "/run/prism",
+        "/run/shm",
+        "/sys",
+        DEFAULT_DIRECTORY,
+    ];
+    const WRITTEN_BY_ALL: &[&str] = &["/root", "/run", "/run/lock", "/tmp", "/var/tmp"];
     let there = root.join(own.strip_prefix("/").unwrap_or(own));
     let hides_nothing = match fs::symlink_metadata(&there) {
         Ok(meta) => meta.is_dir() && fs::read_dir(&there).is_ok_and(|mut all| all.next().is_none()),

@@ -277,6 +277,7 @@ def refusal():
     until(lambda: "ended with 0" in run("prismctl info > /dev/null; echo ended with $?"), "a server")
     run("prismctl job submit hello-job/job.yaml")
     until(lambda: "--allow-plain" in run("prismctl explain hello"), "an explanation that names the flag")
+    assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
     run("kill $(cat pid)")

@@ -28,6 +28,7 @@ fn base_layer() -> Vec<u8> {
         .raw(b'5', b"closed", b"", 0o500, b"")
         .file("closed/in", b"in")
         .raw(b'6', b"pipe", b"", 0o600, b"")
+        .raw(b'3', b"./dev/null", b"", 0o666, b"")
         .end()
 }
 
@@ -98,6 +99,7 @@ fn check(image: &LoadedImage) {
     assert!(opaque(&top.join("deep"), &mut value).is_err());
     assert_eq!(fs::read(top.join("twice")).unwrap(), b"second");
     assert_eq!(fs::read(top.join("was-link/inside")).unwrap(), b"i");
+    assert!(!base.join("dev/null").exists(), "devices are left out");
     assert!(!top.join(".wh..wh.plnk").exists());
     let length = rustix::fs::getxattr(top.join("noted"), "user.note", &mut value).unwrap();
     assert_eq!(&value[..length], b"kept");

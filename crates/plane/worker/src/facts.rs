@@ -16,6 +16,9 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
     let (_, disk) = disk(data_dir).unwrap_or((0, 0));
     let uname = rustix::system::uname();
     let text = |c: &std::ffi::CStr| c.to_string_lossy().into_owned();
+    let mut missing: Vec<_> = capabilities.iter().filter(|c| !c.works).collect();
+    // First what no sandbox can do without.
+    missing.sort_by_key(|c| !c.required);
     NodeFacts {
         os: os_name(),
         kernel: text(uname.release()),
@@ -25,9 +28,8 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         disk: Bytes(disk),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         hostname: text(uname.nodename()),
-        sandbox: capabilities
+        sandbox: missing
             .iter()
-            .filter(|c| !c.works)
             .map(|c| format!("{}: {}; {}", c.name, c.found, c.lost))
             .collect(),
         isolation: isolates(capabilities),

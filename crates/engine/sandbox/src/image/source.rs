@@ -202,6 +202,7 @@ fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, Arch
             },
             Kind::Symlink => Member::Link(inside(&path, &header.link).map_err(refuse)?),
             Kind::HardLink => Member::Link(clean(&header.link).map_err(refuse)?),
+            Kind::Device => return Err(refuse(Refusal::DeviceNode)),
             Kind::Fifo => return Err(refuse(Refusal::UnknownType('6'))),
         };
         if members.insert(path, member).is_some() {

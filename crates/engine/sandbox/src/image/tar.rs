@@ -20,6 +20,7 @@ pub(crate) enum Kind {
     Symlink,
     Directory,
     Fifo,
+    Device,
 }
 
 /// One entry. Names are as in the archive: not yet cleaned.
@@ -127,7 +128,7 @@ impl<R: Skip> TarReader<R> {
             b'0' | 0 | b'7' => Kind::File,
             b'1' => Kind::HardLink,
             b'2' => Kind::Symlink,
-            b'3' | b'4' => return Err(Refusal::DeviceNode),
+            b'3' | b'4' => Kind::Device,
             b'5' => Kind::Directory,
             b'6' => Kind::Fifo,
             b'S' => return Err(Refusal::Sparse("the old GNU format is not supported")),

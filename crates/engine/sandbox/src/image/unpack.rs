@@ -155,6 +155,9 @@ impl<'a> Unpacker<'a> {
                 })?;
                 self.describe_unopened(parent, name, header, None)
             }
+            // Images that debootstrap or rpm made have them. A sandbox gets a `/dev` of its own.
+            Kind::Device if !self.rules.snapshot && path.starts_with(b"dev/") => Ok(()),
+            Kind::Device => Err(Refusal::DeviceNode),
             Kind::Fifo => {
                 let mode = Mode::from_raw_mode(0o600);
                 self.create(parent, name, |at| {

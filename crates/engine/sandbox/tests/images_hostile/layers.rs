@@ -198,12 +198,12 @@ fn kinds() -> Vec<LayerCase> {
         ),
         (
             "character device",
-            t().raw(b'3', b"dev/null", b"", 0o666, b"").end(),
+            t().raw(b'3', b"null", b"", 0o666, b"").end(),
             "device",
         ),
         (
             "block device",
-            t().raw(b'4', b"dev/sda", b"", 0o666, b"").end(),
+            t().raw(b'4', b"srv/dev/sda", b"", 0o666, b"").end(),
             "device",
         ),
         (

@@ -71,6 +71,36 @@ fn waiting(e: &ExplainView) -> Option<&'static str> {
     })
 }
 
+/// What the first nodes that cannot take it say of themselves: the scheduler knows only that they cannot.
+async fn note_causes(e: &ExplainView, server: &Server, out: &Out) {
+    const NODES: usize = 3;
+    if e.candidates.iter().any(|c| c.fits) {
+        return;
+    }
+    for c in e.candidates.iter().take(NODES) {
+        let Ok(node) = server.client().nodes().get(&c.node).await else {
+            continue;
+        };
+        let why = c.reason.as_deref().unwrap_or_default();
+        if why.contains("no sandbox") {
+            if let Some(lack) = node.facts.as_ref().and_then(|facts| facts.sandbox.first()) {
+                out.note(&format!("node {} says of {lack}", node.name));
+            }
+        } else if let Some(r) = node.readings.filter(|_| why.contains("pressure")) {
+            let of = |used: Option<u64>, all: Option<u64>| {
+                let [used, all] = [used, all].map(|n| human::size(n.unwrap_or(0)));
+                format!("{used} of {all}")
+            };
+            out.note(&format!(
+                "node {} uses {} of memory and {} of disk",
+                node.name,
+                of(r.memory_used, r.memory_total),
+                of(r.disk_used, r.disk_total)
+            ));
+        }
+    }
+}
+
 /// What a failed job did not find of what is here.
 async fn note_missing_to(job: &str, server: &Server, out: &Out) {
     let Ok(answer) = server.ask(Ask::new(Op::JobGet).at(job)).await else {
@@ -145,6 +175,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &Out) -> Done {
         }
         out.print("\n")?;
         out.table(&t)?;
+        note_causes(&e, server, out).await;
     }
     if matches!(e.status.as_str(), "FAILED" | "PARTIALLY_COMPLETED") {
         note_missing_to(args.job(), server, out).await;

@@ -1,6 +1,7 @@
 //! Memory of this machine among the runs that an account has here at once: each notes what it may use, and the next counts on the rest.
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use prism_spec::JobSpec;
@@ -30,7 +31,12 @@ fn largest(spec: &JobSpec) -> Bytes {
 fn place() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let container = std::fs::read_link("/proc/self/ns/pid").unwrap_or_default();
-    format!("{} {}", boot.trim(), container.display())
+    // Containers that share their processes still have a control group each, which they see as the root.
+    let group = ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"]
+        .into_iter()
+        .find_map(|dir| std::fs::metadata(dir).ok())
+        .map_or(0, |found| found.ino());
+    format!("{} {} {group}", boot.trim(), container.display())
 }
 
 impl Home {

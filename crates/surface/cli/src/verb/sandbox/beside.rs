@@ -9,6 +9,7 @@ use prism_types::{Fault, Outcome, Reason};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::full_disk::full_node;
 use super::terminal::size;
 use crate::exit::{Exit, Failure};
 use crate::server::Server;
@@ -127,6 +128,15 @@ impl Beside<'_> {
         .next(format!("prismctl sandbox execs {}", self.sandbox))
     }
 
+    /// Gives up on a command that was signalled, if a full disk keeps its end from us.
+    async fn end_waits(&self) -> Option<Failure> {
+        tokio::time::sleep(IMPATIENT).await;
+        let node = full_node(self.server, self.sandbox).await?;
+        Some(self.left(&format!(
+            "the command got the signal; what it has printed waits for room on the full disk of node {node}"
+        )))
+    }
+
     /// Passes on what the keyboard and the window say.
     pub(super) async fn signals(&self) -> Failure {
         let kinds = [
@@ -152,8 +162,10 @@ impl Beside<'_> {
             self.resize().await;
         }
         let mut before: Option<Instant> = None;
+        let mut unanswered = false;
         loop {
             let name = tokio::select! {
+                Some(failure) = self.end_waits(), if std::mem::take(&mut unanswered) => return failure,
                 _ = interrupt.recv() => "INT",
                 _ = quit.recv() => "QUIT",
                 _ = terminate.recv() => "TERM",
@@ -182,6 +194,9 @@ impl Beside<'_> {
                     if let Err(e) = self.send(name).await {
                         return e.into();
                     }
+                    // However long that took, one that came meanwhile is the same.
+                    before = Some(Instant::now());
+                    unanswered = true;
                 }
             }
         }

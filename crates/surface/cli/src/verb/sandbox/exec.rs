@@ -1,5 +1,6 @@
 //! `sandbox exec`: runs a command, streams its output, ends with its status.
 
+use std::cell::Cell;
 use std::io::{IsTerminal, Write};
 
 use clap::Args;
@@ -8,6 +9,7 @@ use prism_client::{ExecOutput, ExecStream};
 use prism_types::Fault;
 
 use super::beside::Beside;
+use super::full_disk;
 use super::terminal::{Raw, size};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Format, Out, Table};
@@ -129,6 +131,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
         None
     };
     let mut missed = Missed::default();
+    let heard = Cell::new(false);
     let output = async {
         while let Some(output) = stream.next().await? {
             match output {
@@ -138,6 +141,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
                     offset,
                     data,
                 } => {
+                    heard.set(true);
                     missed.look(out, stream, (offset, data.len()));
                     if let Err(unread) = write(stream, &data) {
                         beside.hang_up().await;
@@ -157,6 +161,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
         ended = output => ended,
         failure = beside.input() => Err(failure),
         failure = beside.signals() => Err(failure),
+        never = full_disk::tell(beside.server, beside.sandbox, &heard, out) => match never {},
     };
     drop(raw);
     over(&ended?, missed.bytes, beside.sandbox, out)

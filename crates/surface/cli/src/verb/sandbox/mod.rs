@@ -7,6 +7,7 @@ mod env;
 mod exec;
 mod execs;
 mod forward;
+mod full_disk;
 pub mod on_nodes;
 mod snapshot;
 mod terminal;

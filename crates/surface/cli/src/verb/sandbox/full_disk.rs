@@ -1,0 +1,43 @@
+//! Why a command is silent, where that is its node's disk: what it prints goes by a file there, and so waits for room.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use crate::output::Out;
+use crate::server::Server;
+
+/// With less free than this, output may wait.
+const FULL: u64 = 1 << 20;
+/// After how much silence is looked, at first and at most.
+const LOOK: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+
+/// Says so once the disk is full while nothing is `heard`.
+pub(super) async fn tell(
+    server: &Server,
+    sandbox: &str,
+    heard: &Cell<bool>,
+    out: &Out,
+) -> Infallible {
+    let (mut pause, mut told) = (LOOK.0, false);
+    loop {
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(LOOK.1);
+        if heard.replace(false) {
+            told = false;
+        } else if !told && let Some(node) = full_node(server, sandbox).await {
+            out.note(&format!(
+                "the disk with the data of node {node} is full: what the command prints, and its end, wait until there is room"
+            ));
+            told = true;
+        }
+    }
+}
+
+/// The sandbox's node, if its disk is full. A server that does not say leaves the note out.
+pub(super) async fn full_node(server: &Server, sandbox: &str) -> Option<String> {
+    let client = server.client();
+    let node = client.sandboxes().get(sandbox).await.ok()?.node?;
+    let readings = client.nodes().get(&node).await.ok()?.readings?;
+    (readings.disk_total?.saturating_sub(readings.disk_used?) < FULL).then_some(node)
+}

@@ -434,8 +434,14 @@ pub(crate) fn one_of(what: &str, given: &str, known: &[&str]) -> Result<String, 
 }
 
 fn read_file(path: &Path) -> Result<File, String> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|e| format!("cannot read {}: {e}", path.display()))?;
+    let text = std::fs::read_to_string(path).map_err(|e| {
+        const SAMPLE: &str = "/usr/share/prism/prism.toml";
+        let hint = match !path.exists() && Path::new(SAMPLE).exists() {
+            true => format!("; begin it as a copy of {SAMPLE}"),
+            false => String::new(),
+        };
+        format!("cannot read {}: {e}{hint}", path.display())
+    })?;
     let mut file: File = toml::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?;
     if let Some(key) = file.unknown.keys().next() {
         let known = || {

@@ -196,6 +196,24 @@ def under_timeout():
     assert "left 2 programs running" in " ".join(said.split()), said
 
 
+@check("limits of the shell are named, and no advice is given that they defeat", PLAIN and ROOT)
+def ulimits():
+    said = run("ulimit -v 3000000 -t 900; prismctl run --retries 0 --memory 4Gi -- python3 -c 'bytearray(7 << 29)'", status=1)
+    assert "(ulimit -v), 900 s" in said and "less memory than the job asks for" in said and "raise it" not in said, said
+
+
+@check("a start through a loader is named as the cause", PLAIN and ROOT)
+def loader():
+    assert "through a loader" in run("/lib64/ld-linux-x86-64.so.2 $(command -v prismctl) run -- true", status=1)
+
+
+@check("an account that has changed its group is told that this takes its further ids", OPEN and ROOT)
+def other_group():
+    run("/usr/sbin/useradd -m berta && /usr/sbin/groupadd team")
+    said = run("setpriv --reuid berta --regid team --clear-groups env HOME=/home/berta prismctl doctor | tr -s ' \\n' ' '")
+    assert "after newgrp" in said and "setcap" not in said, said
+
+
 @check("the files of a ConfigMap are sent once", PLAIN)
 def config_map():
     run("mkdir -p map/..2026_01 && touch map/..2026_01/a && ln -s ..2026_01 map/..data && ln -s ..data/a map/a")

@@ -4,6 +4,8 @@ import os
 
 from kit import check, main, run, same, until
 
+# Each needs the one before it.
+PLACE = "trixie-root"
 PROCESSES = "pgrep -af 'prism|[s]upervise |^sleep 600$' | grep -v pgrep || true"
 MOUNTS = "grep prism /proc/self/mountinfo || true"
 GROUPS = "find /sys/fs/cgroup -name '*prism*' -not -path '*/user.slice/*'"
@@ -40,7 +42,7 @@ prismctl sandbox exec saves -- sh -c 'until [ -e begun ]; do sleep 0.1; done'
     run("rm /home/anna/.config/prism/contexts.toml")
 
 
-@check("a removal ends all that ran and leaves settings and data")
+@check("a removal ends all that ran and leaves settings and data", on=PLACE)
 def remove():
     # Nobody could end it any more once the programs are gone.
     run(WORK)
@@ -61,7 +63,7 @@ def remove():
     run("test -e /etc/prism/prism.toml && test -d /var/lib/prism")
 
 
-@check("a purge spares the data of another installation")
+@check("a purge spares the data of another installation", on=PLACE)
 def spare():
     said = run("touch /usr/bin/prismd; /var/lib/dpkg/info/prism.postrm purge 2>&1; rm /usr/bin/prismd")
     assert "another installation" in said, said
@@ -70,7 +72,7 @@ def spare():
     run("test -e /etc/prism/prism.toml && test -e /var/lib/prism/server/format")
 
 
-@check("a purge leaves nothing")
+@check("a purge leaves nothing", on=PLACE)
 def purge():
     run("mkdir /var/lib/prism/worker && mount -t tmpfs disk /var/lib/prism/worker && touch /var/lib/prism/worker/format")
     run("apt-get purge -q -y prism 2>&1 < /dev/null", timeout=300)

@@ -71,6 +71,25 @@ def volume():
     assert "show it read-only" in said, said
 
 
+@check("root's task writes in a volume where its own files are given to it, as on 5.12 to 5.18", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
+def given():
+    # This kernel maps no ids on a tmpfs.
+    run("mkdir out; export XDG_STATE_HOME=$(mktemp -d -p /dev/shm); prismctl run --local --volume out -- touch out/file; rm -r $XDG_STATE_HOME")
+    same(run("stat -c %u out/file"), "0\n", "its owner")
+
+
+@check("root's task is refused a volume that it could not read", KERNEL < (5, 12) and ROOT, on="bullseye-root")
+def closed():
+    said = run("mkdir -m 750 closed; prismctl run --local --retries 0 --volume closed:ro -o json -- ls", status=1)
+    assert "only what everybody may" in said, said
+
+
+@check("doctor names a kind of namespace that the machine forbids", ROOT and KERNEL < (5, 11), on="bullseye-root")
+def no_networks():
+    said = run("was=$(sysctl -n user.max_net_namespaces); sysctl user.max_net_namespaces=0; prismctl doctor; sysctl user.max_net_namespaces=$was")
+    assert "user.max_net_namespaces=15000" in said and "overlay module" not in said and "No space" not in said, said
+
+
 @check("root's task is told why it cannot use the folder of an account with a large id", ROOT and KERNEL >= (5, 12), on="trixie-root")
 def large_id():
     run("install -d -o 1234567 large")

@@ -118,8 +118,8 @@ pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
 
 /// Starts a supervisor and waits until it is ready (or there is one already).
 fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
-    if !hints::has_proc() {
-        return Err(RuntimeError::Unsupported(hints::NO_PROC.to_owned()));
+    if let Some(why) = hints::no_own_program() {
+        return Err(RuntimeError::Unsupported(why.to_owned()));
     }
     let begin = |mut command: Command| {
         command

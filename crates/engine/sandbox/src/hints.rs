@@ -38,9 +38,6 @@ const CHROOT: &str = "no sandbox can be made; this is a chroot, where the kernel
                       directory as containers do, by pivot_root (systemd-nspawn -D DIR); or run plain processes: `prismctl run` does, and a server \
                       with --allow-plain for jobs with `isolation: none`";
 
-/// What to do where nothing can be started without `/proc`.
-pub const NO_PROC: &str = "/proc is not mounted here: mount -t proc proc /proc";
-
 /// What to do where no program may be run in the data directory.
 pub const ELSEWHERE: &str =
     "mount it with exec, or keep the data elsewhere (XDG_STATE_HOME, prismd --data-dir)";
@@ -61,6 +58,11 @@ pub fn no_sandbox() -> String {
             .is_ok_and(|found| found.trim() == value)
     };
     let user = !rustix::process::getuid().is_root() || !is_first_namespace();
+    if let Some(setting) = forbidden_namespace() {
+        return format!(
+            "no sandbox can be made; this machine allows no such namespace, as some guides to hardening ask for: sudo sysctl {setting}=15000"
+        );
+    }
     let hint = if prism_sys::process::is_emulated() {
         EMULATED
     } else if in_chroot() {
@@ -114,6 +116,27 @@ pub fn how_it_died(status: Option<i32>) -> String {
     }
 }
 
+/// The setting that forbids a kind of namespace, other than those of users.
+fn forbidden_namespace() -> Option<String> {
+    let all =
+        ["cgroup", "ipc", "mnt", "net", "pid", "uts"].map(|kind| format!("max_{kind}_namespaces"));
+    let is_zero = |name: &String| {
+        std::fs::read_to_string(Path::new("/proc/sys/user").join(name))
+            .is_ok_and(|most| most.trim() == "0")
+    };
+    all.into_iter()
+        .find(is_zero)
+        .map(|name| format!("user.{name}"))
+}
+
+/// Why a namespace was not made. The kernel says "no space" of a limit on their number.
+pub fn of_namespace(error: &std::io::Error) -> String {
+    match forbidden_namespace().filter(|_| error.kind() == std::io::ErrorKind::StorageFull) {
+        Some(setting) => format!("{setting} is 0"),
+        None => error.to_string(),
+    }
+}
+
 /// Why another namespace was refused.
 pub const NO_MORE_NAMESPACES: &str = "no more are allowed (user.max_user_namespaces)";
 
@@ -149,9 +172,16 @@ fn is_first_namespace() -> bool {
     std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.contains("4294967295"))
 }
 
-/// Whether `/proc` is there.
-pub fn has_proc() -> bool {
-    Path::new("/proc/self").symlink_metadata().is_ok()
+/// Why this program cannot start itself again, which is how a supervisor begins.
+pub fn no_own_program() -> Option<&'static str> {
+    if Path::new("/proc/self").symlink_metadata().is_err() {
+        return Some("/proc is not mounted here: mount -t proc proc /proc");
+    }
+    let program = std::fs::read_link("/proc/self/exe").ok()?;
+    let name = program.file_name()?.to_str()?;
+    (name.starts_with("ld-") && name.contains(".so")).then_some(
+        "Prism was started through a loader, and cannot start itself again: run it directly; the package and the archive need glibc 2.31 only",
+    )
 }
 
 /// Whether no program may be run from the file system of a path.

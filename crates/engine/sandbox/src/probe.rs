@@ -18,11 +18,11 @@ use crate::{Config, ProcessRuntime, cgroup, hints, slots};
 pub fn probe(dir: &Path) -> Vec<Capability> {
     let name = format!("doctor-{}", std::process::id());
     let own = dir.join(&name);
-    if !hints::has_proc() {
+    if let Some(why) = hints::no_own_program() {
         let lost = "nothing can run here".to_owned();
         return vec![Capability {
             lost,
-            ..broken(hints::NO_PROC.to_owned())
+            ..broken(why.to_owned())
         }];
     }
     remove_abandoned(dir);
@@ -39,11 +39,11 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
         }
         // Nothing runs without one; why it does not start may be among what is missing.
         Err(e) => std::iter::once(broken(e.to_string()))
-            // Whether ids have to be mapped at all, and which control groups it gets, only a supervisor finds out.
+            // Which control groups it gets, only a supervisor finds out.
             .chain(
                 parts()
                     .into_iter()
-                    .filter(|p| !["idmapped-mounts", "supervisor"].contains(&p.name.as_str()))
+                    .filter(|p| p.name != "supervisor")
                     .filter(|p| !p.name.starts_with("cgroup")),
             )
             .collect(),
@@ -187,7 +187,7 @@ const PROBES: &[Probe] = &[
         name: "overlay",
         required: true,
         lost: "no sandbox can have a root of its own; load the overlay module (normal users need Linux 5.11)",
-        check: |proof| overlay(proof).map(|()| "mounted in a user namespace".into()),
+        check: |proof| overlay(proof).map(|()| "mounted".into()),
     },
     Probe {
         name: "proc",
@@ -214,12 +214,6 @@ const PROBES: &[Probe] = &[
             0 => Err("not in this kernel, or not enabled (lsm=)".into()),
             abi => Ok(format!("abi {abi}")),
         },
-    },
-    Probe {
-        name: "idmapped-mounts",
-        required: false,
-        lost: "all sandboxes that root starts share one range of user ids, and files are given to it one by one, which takes time with a new image; Linux 5.19 has them",
-        check: idmap,
     },
     Probe {
         name: "pidfd",
@@ -331,7 +325,7 @@ fn enter(proof: SingleThread, kinds: i32) -> Result<(), String> {
     process::unshare(proof, libc::CLONE_NEWUSER).map_err(|e| e.to_string())?;
     slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the own user: {e}"))?;
     if kinds != 0 {
-        process::unshare(proof, kinds).map_err(|e| e.to_string())?;
+        process::unshare(proof, kinds).map_err(|e| hints::of_namespace(&e))?;
     }
     Ok(())
 }
@@ -345,6 +339,10 @@ fn temporary() -> &'static Path {
 /// A scratch file system at a place that every host has; seen by this child only.
 fn scratch(proof: SingleThread) -> Result<PathBuf, String> {
     enter(proof, libc::CLONE_NEWNS)?;
+    mount_scratch()
+}
+
+fn mount_scratch() -> Result<PathBuf, String> {
     let at = temporary();
     mounts::mount("tmpfs", at, "tmpfs", libc::MS_NODEV, "size=1m")
         .map_err(|e| format!("mount a tmpfs: {e}"))?;
@@ -352,12 +350,23 @@ fn scratch(proof: SingleThread) -> Result<PathBuf, String> {
 }
 
 fn overlay(proof: SingleThread) -> Result<(), String> {
-    let at = scratch(proof)?;
+    // The machine's root mounts it outside of a user namespace, and so before Linux 5.11 too.
+    let is_root = creds::uid() == 0
+        && crate::subids::has_all()
+        && process::unshare(proof, libc::CLONE_NEWNS).is_ok();
+    let (at, more) = match is_root {
+        true => {
+            let private = libc::MS_REC | libc::MS_PRIVATE;
+            mounts::mount("", Path::new("/"), "", private, "").map_err(|e| e.to_string())?;
+            (mount_scratch()?, "")
+        }
+        false => (scratch(proof)?, ",userxattr"),
+    };
     for dir in ["lower", "upper", "work", "merged"] {
         fs::create_dir(at.join(dir)).map_err(|e| e.to_string())?;
     }
     let options = format!(
-        "lowerdir={0}/lower,upperdir={0}/upper,workdir={0}/work,userxattr",
+        "lowerdir={0}/lower,upperdir={0}/upper,workdir={0}/work{more}",
         at.display()
     );
     mounts::mount("overlay", &at.join("merged"), "overlay", 0, &options)
@@ -385,19 +394,4 @@ fn proc_mount(proof: SingleThread) -> Result<String, String> {
             }
         }
     }
-}
-
-fn idmap(proof: SingleThread) -> Result<String, String> {
-    // Root of a user namespace only is what a normal user's supervisor is.
-    let ids = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-    if creds::uid() != 0 || !ids.contains("4294967295") {
-        return Ok("not needed: ids are the same inside and outside".into());
-    }
-    process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| e.to_string())?;
-    let pool = slots::Slots::new(proof, true, 0);
-    let (_, user) = pool.make_namespaces(1 << 28).map_err(|e| e.to_string())?;
-    let mut tree = mounts::clone_tree(temporary(), false).map_err(|e| e.to_string())?;
-    tree.restrict(true, Some(user.as_fd()))
-        .map_err(|e| e.to_string())?;
-    Ok("mounted".into())
 }

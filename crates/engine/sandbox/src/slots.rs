@@ -244,7 +244,7 @@ impl Slots {
         if needs.namespaces && (slot.net.is_none() || slot.user.is_none()) {
             let (net, user) = self
                 .make_namespaces(slot.base)
-                .map_err(|e| format!("make namespaces: {e}"))?;
+                .map_err(|e| format!("make namespaces: {}", crate::hints::of_namespace(&e)))?;
             slot.net = Some(net);
             slot.user = Some(user);
         }

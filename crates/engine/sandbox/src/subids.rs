@@ -16,6 +16,10 @@ const MOST: u32 = 65_535;
 pub const FOR_ROOT: &str = "give root its powers over ids: docker run --cap-add=SETUID --cap-add=SETGID, the same under `capabilities.add` of the pod or in \
      CapabilityBoundingSet= of the service";
 
+/// What lets an account map them that has changed its group.
+pub const OWN_GROUP: &str = "newuidmap refuses while the account has another group than its own, as after newgrp or sg: end this with \
+     `prismd end`, and start it from a new login";
+
 /// What is recorded of root, whose further ids are the same inside.
 const ALL: &str = "all";
 
@@ -105,6 +109,10 @@ pub fn changed(home: &Path) -> Option<Capability> {
     };
     let mend = match before.as_str() {
         ALL => FOR_ROOT.to_owned(),
+        _ if has_other_group() => OWN_GROUP.to_owned(),
+        _ if now.is_none() => {
+            format!("its range began at {before}; do what `prismctl doctor` says of users")
+        }
         _ => format!("let its range begin at {before} again"),
     };
     (now.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
@@ -125,21 +133,38 @@ pub fn were_given(uid: u32) -> bool {
     fs::read_to_string("/etc/subuid").is_ok_and(|file| given(&file, &name, uid).is_some())
 }
 
+/// Whether the ordinary account whose user namespace this is had another group than its own as it made it.
+pub fn has_other_group() -> bool {
+    let outside = |map: &str| {
+        let map = fs::read_to_string(map).ok()?;
+        map.split_whitespace().nth(1)?.parse::<u32>().ok()
+    };
+    let uid = outside("/proc/self/uid_map").filter(|uid| *uid != 0);
+    let own = uid.and_then(account).map(|(_, gid)| gid);
+    own.is_some() && own != outside("/proc/self/gid_map")
+}
+
 fn name_of(uid: u32) -> Option<String> {
+    account(uid).map(|(name, _)| name)
+}
+
+/// The name and the group of an account.
+fn account(uid: u32) -> Option<(String, u32)> {
     let local = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    name_in(&local, uid).or_else(|| {
+    account_in(&local, uid).or_else(|| {
         // Of a directory service. Asked by a program: its libraries may start threads, and a supervisor has none.
         let mut getent = Command::new("getent");
         let said = getent.args(["passwd", &uid.to_string()]).output().ok()?;
-        name_in(&String::from_utf8_lossy(&said.stdout), uid)
+        account_in(&String::from_utf8_lossy(&said.stdout), uid)
     })
 }
 
-fn name_in(accounts: &str, uid: u32) -> Option<String> {
+fn account_in(accounts: &str, uid: u32) -> Option<(String, u32)> {
     accounts.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
-        (fields.nth(1)?.parse() == Ok(uid)).then(|| name.to_owned())
+        let (id, gid) = (fields.nth(1)?, fields.next()?.parse().ok()?);
+        (id.parse() == Ok(uid)).then(|| (name.to_owned(), gid))
     })
 }
 

@@ -26,6 +26,7 @@ mod several;
 pub mod signals;
 mod spec_file;
 mod starting;
+mod ulimits;
 mod unsent;
 mod verb;
 mod volumes;

@@ -24,12 +24,6 @@ pub struct Source {
 pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<Source>> {
     let take = |volume: Volume| {
         let named = format_args!("show {}", volume.path.display());
-        if !volume.read_only && matches!(ctx.template.owners, Owners::Given(_)) {
-            return Err(unwritable(
-                &volume,
-                "before Linux 5.12 tasks of root can write in no folder of the machine",
-            ));
-        }
         let found = fs::metadata(&volume.path).step(named)?;
         if ctx.template.owners != Owners::Same {
             check_owner(&volume, &found)?;
@@ -38,14 +32,11 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
         let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
         // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
         let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
-        let shown = ids.is_some() && tree.restrict(volume.read_only, ids).is_ok();
-        if ids.is_some() && !shown && !volume.read_only {
-            return Err(unwritable(
-                &volume,
-                "tasks of root cannot write on its kind of file system, on which this kernel maps no ids",
-            ));
-        }
-        if !shown {
+        if let Err(refused) = tree.restrict(volume.read_only, ids) {
+            if ids.is_none() {
+                return Err(refused).step(named);
+            }
+            check_unmapped(&volume, &found, &refused)?;
             tree.restrict(volume.read_only, None).step(named)?;
         }
         Ok(Source {
@@ -60,7 +51,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
 /// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.
 fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
     let id = found.uid().max(found.gid());
-    if id < IDS || (volume.read_only && found.mode() & 0o004 != 0) {
+    if id < IDS || (volume.read_only && is_open_to_all(found)) {
         return Ok(());
     }
     Err(format!(
@@ -69,11 +60,30 @@ fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
     ))
 }
 
-fn unwritable(volume: &Volume, why: &str) -> String {
+/// Where no ids are mapped, a task is one of all the others to the files.
+fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) -> Step<()> {
     let path = volume.path.display();
-    format!(
-        "show {path}: {why}: run this as an ordinary account or with `isolation: none`, or show it read-only ({path}:ro)"
-    )
+    let why = match refused.raw_os_error() {
+        Some(libc::ENOSYS) => "before Linux 5.12",
+        _ => "on its kind of file system, on which this kernel maps no ids,",
+    };
+    let (cannot, way) = match (volume.read_only, is_open_to_all(found)) {
+        (true, true) => return Ok(()),
+        (true, false) => (
+            "read only what everybody may",
+            format!("open it (chmod -R o+rX {path})"),
+        ),
+        (false, _) => ("cannot write", format!("show it read-only ({path}:ro)")),
+    };
+    Err(format!(
+        "show {path}: {why} tasks of root {cannot}: run this as an ordinary account or with `isolation: none`, or {way}"
+    ))
+}
+
+/// Whether everybody may read it.
+fn is_open_to_all(found: &fs::Metadata) -> bool {
+    let needed = if found.is_dir() { 0o005 } else { 0o004 };
+    found.mode() & needed == needed
 }
 
 /// Mounts them in the root that is being built at `root`, over places that are made for them.

@@ -30,6 +30,7 @@ mod output;
 mod peers;
 mod places;
 mod plain;
+mod preparing;
 mod report;
 mod requests;
 mod rights;

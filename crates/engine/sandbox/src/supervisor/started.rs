@@ -83,6 +83,7 @@ impl Supervisor {
         self.starting.retain(|i| *i != index);
         // It may have been made and have told of it since numbers were looked at last.
         self.note_one_made(index);
+        self.leave_out_preparing(index);
         let live = self.by_id.len();
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;

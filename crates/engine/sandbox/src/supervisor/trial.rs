@@ -79,14 +79,12 @@ impl Supervisor {
         if works && self.template.shares_proc {
             all.push(shared_proc());
         }
+        all.extend(mapped_ids(self.template.owners).filter(|_| works));
         // Each part is tried in a user namespace: without, the others only say the same again.
         let no_users = parts.iter().any(|p| p.name == USERS && !p.works);
-        // Ids are the same inside and outside then, and nothing has to be mapped.
-        let same = self.template.owners == Owners::Same;
         all.extend(
             parts
                 .into_iter()
-                .filter(|p| !same || p.name != "idmapped-mounts")
                 .filter(|p| !self.template.shares_proc || p.name != "proc")
                 .filter(|p| p.works || !p.required || !works && (!no_users || p.name == USERS)),
         );
@@ -180,6 +178,18 @@ impl Supervisor {
 /// The part that the others need.
 const USERS: &str = "user-namespaces";
 
+/// How root's sandboxes come to own their files; others have nothing to map.
+fn mapped_ids(owners: Owners) -> Option<Capability> {
+    let found = match owners {
+        Owners::Same => return None,
+        Owners::Shown { .. } => Ok("mounted".to_owned()),
+        Owners::Given(_) => Err("no overlay can lie over one of the data".to_owned()),
+    };
+    let lost = "all sandboxes that root starts share one range of user ids, and files are given to it one by one, which takes time with a new \
+                image; Linux 5.19 has them on ext4, xfs and btrfs";
+    Some(capability("idmapped-mounts", false, found, lost))
+}
+
 /// What is lost where root is the only user of a sandbox.
 fn without_users(uid: Option<u32>) -> Capability {
     let is_root = uid == Some(0);
@@ -194,13 +204,14 @@ fn without_users(uid: Option<u32>) -> Capability {
             "the programs that map them get no powers under no-new-privileges: leave that out of docker run, or `allowPrivilegeEscalation: false` out of \
              the pod, or NoNewPrivileges= out of the service"
         }
+        true if subids::has_other_group() => subids::OWN_GROUP,
         // There the kernel does not heed that these two belong to root.
         true if crate::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
             "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
              setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }
         true if Path::new("/usr/bin/newuidmap").exists() => {
-            "newuidmap and newgidmap refuse: they have to be set-uid root, and do not work after newgrp or sg"
+            "newuidmap and newgidmap refuse: they have to be set-uid root"
         }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
         false => {

@@ -53,7 +53,9 @@ fn note_missing_of(
             "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits"
         ));
     }
-    if said(NO_MEMORY) {
+    if said(NO_MEMORY) && crate::ulimits::deny(spec.resources.memory.0) {
+        out.note("a task that is started from this shell has less memory than the job asks for: see ulimit -v and -d");
+    } else if said(NO_MEMORY) {
         out.note(&format!(
             "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
             human::size(spec.resources.memory.0)

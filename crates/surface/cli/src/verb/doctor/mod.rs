@@ -122,8 +122,8 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     if prism_sandbox::own_server_ends_at_logout() {
         out.note("this account's server ends with all its work at the last logout, unless: sudo loginctl enable-linger $(id -un)");
     }
-    if let Some(trouble) = file_trouble {
-        out.note(&trouble);
+    for note in crate::ulimits::told().into_iter().chain(file_trouble) {
+        out.note(&note);
     }
     Ok(if missing { Exit::Failure } else { Exit::Ok })
 }

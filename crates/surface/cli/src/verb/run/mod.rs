@@ -211,6 +211,9 @@ fn take(home: &Home, out: &Out) -> Result<Lock, Failure> {
             home.root.display()
         ));
     }
+    if let Some(limits) = crate::ulimits::told() {
+        out.note(&limits);
+    }
     for file in home.left_running() {
         out.note(&format!(
             "a run of {file} was killed, and its work goes on here; end it with: prismd end"

@@ -42,7 +42,11 @@ impl Home {
     fn free(&self) -> Option<u64> {
         let places = [&self.dir, &self.root].into_iter();
         let mut places = places.filter_map(|place| rustix::fs::statvfs(place).ok());
-        places.next().map(|s| s.f_bavail * s.f_frsize)
+        // A ramfs tells no size.
+        places
+            .next()
+            .filter(|s| s.f_blocks > 0)
+            .map(|s| s.f_bavail * s.f_frsize)
     }
 
     /// Refuses a run for which there is no room: it would wait for some without a word.

@@ -1,0 +1,55 @@
+//! Where files are given to a sandbox one by one ([`Owners::Given`]), the first task of an image takes long to prepare. That time is not
+//! the task's.
+
+use std::time::{Duration, Instant};
+
+use prism_sys::table::State;
+use prism_types::Millis;
+
+use super::run::{Kind, Phase, Run};
+use super::state::{Alarm, Supervisor};
+use crate::owners::Owners;
+
+/// Preparing that takes less is not worth leaving out; one that takes more than the most hangs, as on a dead file server.
+const LEAST: Duration = Duration::from_millis(200);
+const MOST: Duration = Duration::from_secs(1_800);
+
+impl Supervisor {
+    fn task_with_given_files(&mut self, index: usize) -> Option<&mut Run> {
+        let is_so = matches!(self.template.owners, Owners::Given(_));
+        self.run(index)
+            .filter(|run| is_so && run.kind == Kind::Task)
+    }
+
+    /// Its program has begun: its time runs from here.
+    pub(super) fn leave_out_preparing(&mut self, index: usize) {
+        let runs = matches!(self.table[index].state(), State::Running(_));
+        if let Some(run) = self.task_with_given_files(index)
+            && runs
+            && run.phase == Phase::Starting
+            && run.since.elapsed() > LEAST
+        {
+            run.since = Instant::now();
+        }
+    }
+
+    /// Sets the alarm of its time limit again, if not all of that time was its own; whether so.
+    pub(super) fn is_given_time(&mut self, index: usize) -> bool {
+        let Some(run) = self.task_with_given_files(index) else {
+            return false;
+        };
+        let limit = run
+            .limits
+            .timeout
+            .map_or(Duration::ZERO, |Millis(ms)| Duration::from_millis(ms));
+        let rest = match run.phase {
+            Phase::Starting if run.since.elapsed() < MOST => limit.max(LEAST),
+            _ => limit.saturating_sub(run.since.elapsed()),
+        };
+        let id = run.id.clone();
+        if !rest.is_zero() {
+            self.alarm(id, rest, Alarm::Timeout);
+        }
+        !rest.is_zero()
+    }
+}

@@ -1,0 +1,38 @@
+//! Limits of the account or shell that end a program without a word of theirs, as shared hosts set them. Work inherits them.
+
+use rustix::process::{Resource, getrlimit};
+
+use crate::output::human;
+
+/// What each limits, and the letter of `ulimit` for it.
+const LIMITS: [(Resource, &str, char); 4] = [
+    (Resource::As, "of addresses", 'v'),
+    (Resource::Data, "of memory", 'd'),
+    (Resource::Fsize, "in a file", 'f'),
+    (Resource::Cpu, "of a processor", 't'),
+];
+
+/// Those that are set, for people.
+pub fn told() -> Option<String> {
+    let set = LIMITS.iter().filter_map(|(resource, of, letter)| {
+        let most = getrlimit(*resource).current?;
+        let most = match resource {
+            Resource::Cpu => format!("{most} s"),
+            _ => human::size(most),
+        };
+        Some(format!("{most} {of} (ulimit -{letter})"))
+    });
+    let set = set.collect::<Vec<_>>().join(", ");
+    (!set.is_empty()).then(|| {
+        format!("each process that is started from this shell, Prism's own too, may have at most {set}, whatever a job asks for; see /etc/security/limits.conf")
+    })
+}
+
+/// Whether a process that is started from here cannot have so much memory.
+pub fn deny(memory: u64) -> bool {
+    [Resource::As, Resource::Data].into_iter().any(|resource| {
+        getrlimit(resource)
+            .current
+            .is_some_and(|most| most < memory)
+    })
+}

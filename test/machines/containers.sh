@@ -157,6 +157,16 @@ verdict "a copy of the data that has lost owners and attributes is told of" grep
 verdict "so is data of a server that had other powers" grep 'earlier server of this data lacked' \
     <(hardened --cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined 2> /dev/null)
 
+verdict "a run in a task does not wait for the memory of the run above" docker run --rm --network none --memory 512m prism-checks:image \
+    timeout 60 prismctl run -- prismctl run -- true
+beside() {
+    mkdir "$run/beside" && first=$(docker run -d --network none -v "$run/beside:/p" prism-checks:image)
+    docker exec -d "$first" prismctl run -- sh -c 'trap "sleep 1; touch /p/saved; exit" TERM; touch /p/begun; sleep 600 & wait'
+    timeout 60 sh -c "until [ -e $run/beside/begun ]; do sleep 0.2; done"
+    docker stop --time 60 "$first" && docker rm -v "$first" && test -e "$run/beside/saved"
+}
+verdict "a run beside the server has time to save at the container's end" beside
+
 server=$(docker run -d --network none -e PRISM_ALLOW_PLAIN=1 prism-checks:image)
 verdict "a run waits for the server that is starting" docker exec "$server" sh -c 'prismctl run --name first --isolation none -- true && prismctl job get first'
 docker restart "$server" > /dev/null

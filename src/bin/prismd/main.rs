@@ -17,6 +17,7 @@ mod moved;
 mod notify;
 mod output;
 mod places;
+mod runs_beside;
 mod settings;
 mod signals;
 
@@ -94,7 +95,10 @@ fn main() -> ExitCode {
     let data = settings.data_dir.clone();
     let absent = settings.absent_token_file.clone();
     match runtime.block_on(serve(settings)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => {
+            runs_beside::wait();
+            ExitCode::SUCCESS
+        }
         Err(failed)
             if failed.code == Fault::Usage.as_code()
                 && let Some(file) = absent =>

@@ -49,5 +49,6 @@ impl End {
             () = one(terminate) => {}
             () = one(hangup) => {}
         }
+        crate::runs_beside::signal();
     }
 }

@@ -196,6 +196,22 @@ def under_timeout():
     assert "left 2 programs running" in " ".join(said.split()), said
 
 
+@check("a plain task can make sockets in its home", PLAIN)
+def socket_at_home():
+    run(["prismctl", "run", "--", "python3", "-c", "import os, socket; socket.socket(socket.AF_UNIX).bind(os.path.expanduser('~/S.gpg-agent.browser'))"])
+
+
+@check("a plain task that becomes another user is told why its folders are closed", PLAIN and ROOT)
+def steps_down():
+    assert "TMPDIR=/tmp" in run("prismctl run --retries 0 -- setpriv --reuid 65534 mktemp", status=1)
+    run("prismctl run --env TMPDIR=/tmp -- setpriv --reuid 65534 mktemp")
+
+
+@check("a file with holes that is too long is disk_exceeded", OPEN)
+def holes():
+    assert "disk_exceeded" in run("XDG_STATE_HOME=/dev/shm/holes prismctl run --retries 0 --disk 10Mi -- truncate -s 8G image", status=1)
+
+
 @check("limits of the shell are named, and no advice is given that they defeat", PLAIN and ROOT)
 def ulimits():
     said = run("ulimit -v 3000000 -t 900; prismctl run --retries 0 --memory 4Gi -- python3 -c 'bytearray(7 << 29)'", status=1)
@@ -298,6 +314,8 @@ def refusal():
     assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
+    assert "without this server, such as command" in run("prismctl job ls")
+    assert "the same `prismctl run`" in run("prismctl job retry command", status=None)
     run("kill $(cat pid)")
 
 

@@ -144,6 +144,7 @@ fn without_server(command: Command, out: &Out) -> Done {
     let unknown = job
         .clone()
         .filter(|job| !verb::run::has_run(job, Visit::Look));
+    let retried_here = is_retry_of_run(&command);
     finish(runtime()?, async {
         let looked = match (command, job) {
             (Command::Job(JobCommand::Ls { list, which }), _) => {
@@ -161,8 +162,19 @@ fn without_server(command: Command, out: &Out) -> Done {
             }
             _ => None,
         };
-        looked.unwrap_or_else(|| Err(settings::no_server(unknown.as_deref())))
+        looked.unwrap_or_else(|| match settings::no_server(unknown.as_deref()) {
+            failure if retried_here => Err(failure.next(RUN_AGAIN)),
+            failure => Err(failure),
+        })
     })
+}
+
+const RUN_AGAIN: &str =
+    "it ran here without a server: the same `prismctl run` runs again what failed";
+
+fn is_retry_of_run(command: &Command) -> bool {
+    matches!(command, Command::Job(JobCommand::Retry(_)))
+        && job_of(command).is_some_and(|job| verb::run::has_run(&job, Visit::Look))
 }
 
 fn visit_of(command: &Command) -> Visit {
@@ -210,6 +222,8 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
     if target.may_be_gone() && is_told_here() && !context::answers_here(&target.api) {
         return without_server(command, out);
     }
+    let is_job_list = matches!(command, Command::Job(JobCommand::Ls { .. }));
+    let retried_here = is_retry_of_run(&command);
     let mut is_here = false;
     let done = finish(runtime()?, async {
         let mut server = Server::new(&target, globals.patience(), out)?;
@@ -221,8 +235,14 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
         if let (Err(e), Some(job), false) = (&done, &ran_here, target.named) {
             is_here = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;
         }
-        done.map_err(|failure| server.hint(failure, &about))
+        done.map_err(|failure| match failure.reason() {
+            Some(Reason::NotFound) if retried_here => failure.next(RUN_AGAIN),
+            _ => server.hint(failure, &about),
+        })
     });
+    if is_job_list && done.is_ok() && !target.named && out.format == output::Format::Table {
+        verb::run::note_beside_server(out);
+    }
     match Cli::read(&std::env::args_os().collect::<Vec<_>>()) {
         // It ran without the server, which may have been started since.
         Ok(same) if is_here => without_server(same.command, out),

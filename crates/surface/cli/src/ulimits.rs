@@ -12,8 +12,11 @@ const LIMITS: [(Resource, &str, char); 4] = [
     (Resource::Cpu, "of a processor", 't'),
 ];
 
-/// Those that are set, for people.
+/// Those that are set, for people. Within a task they are Prism's own.
 pub fn told() -> Option<String> {
+    if std::env::var_os("PRISM_JOB_ID").is_some() {
+        return None;
+    }
     let set = LIMITS.iter().filter_map(|(resource, of, letter)| {
         let most = getrlimit(*resource).current?;
         let most = match resource {

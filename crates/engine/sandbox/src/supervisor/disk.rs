@@ -97,6 +97,14 @@ impl Account {
         (files <= LOOKED_AT).then_some(bytes <= self.bytes && files <= self.files)
     }
 
+    /// What a run has hit that was ended for the size of a file, which may be mostly holes.
+    pub fn too_long(&self) -> String {
+        format!(
+            "limit {}, also for the length of a file with holes; {RAISE}",
+            size(self.bytes)
+        )
+    }
+
     /// What a run that is over has hit, if it was this limit. Not each tells: who is refused a write for the size of a file may end with
     /// any code, and so does the shell that started it.
     pub fn over(&self) -> Option<String> {

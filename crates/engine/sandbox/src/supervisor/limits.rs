@@ -139,7 +139,11 @@ impl Files {
 
 /// Without control groups a program that is refused memory is not killed, and whoever reads its output may go on without the rest.
 fn refused_memory(report: &RunReport, limit: u64) -> Option<String> {
-    let near = limit > 0 && report.memory_peak >= limit / 10 * 9;
+    // The peak counts a program's code and the files that it maps, and the limit does not.
+    const CODE: u64 = 32 << 20;
+    let failed = report.exit != ExitStatus::Code(0);
+    let is_data = failed || (CODE..=limit.saturating_add(CODE)).contains(&report.memory_peak);
+    let near = limit > 0 && report.memory_peak >= limit / 10 * 9 && is_data;
     (near && report.cause == StopCause::None).then(|| {
         let (peak, limit) = (size(report.memory_peak), size(limit));
         format!(
@@ -203,8 +207,15 @@ mod tests {
         let report = |memory_peak| RunReport {
             memory_peak,
             cause: StopCause::None,
+            exit: ExitStatus::Code(0),
             ..RunReport::not_started(TimeMs(0), "")
         };
+        assert_eq!(
+            refused_memory(&report(410 << 20), 256 << 20),
+            None,
+            "it has mapped files"
+        );
+        assert_eq!(refused_memory(&report(9 << 20), 8 << 20), None);
         assert!(refused_memory(&report(254 << 20), 256 << 20).is_some());
         assert_eq!(refused_memory(&report(100 << 20), 256 << 20), None);
         assert_eq!(refused_memory(&report(100 << 20), 0), None);

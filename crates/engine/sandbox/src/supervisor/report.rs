@@ -3,6 +3,7 @@
 use prism_sys::process::Ended;
 use prism_sys::table::State;
 use prism_types::{ExitStatus, Millis, RunReport, StopCause};
+use rustix::process::{Resource, getrlimit};
 
 use super::disk::Account;
 use super::limits::{self, Files};
@@ -95,6 +96,19 @@ impl Supervisor {
         {
             report.cause = StopCause::DiskExceeded;
             report.detail = over;
+        }
+        let ends = [
+            ExitStatus::Signal(libc::SIGXFSZ),
+            ExitStatus::Code(128 + libc::SIGXFSZ),
+        ];
+        if report.cause == StopCause::None
+            && run.kind == Kind::Task
+            && ends.contains(&report.exit)
+            && getrlimit(Resource::Fsize).current.is_none()
+            && let Some(account) = &run.account
+        {
+            report.cause = StopCause::DiskExceeded;
+            report.detail = account.too_long();
         }
 
         if run.kind == Kind::Plain && report.detail.is_empty() {

@@ -104,6 +104,9 @@ fn note_missing_of(
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
     note_of_shell(spec, message, out);
+    if is_plain && said(&["Permission denied"]) && rustix::process::geteuid().is_root() {
+        out.note("a plain task's own folders are closed to other users: for a program that becomes one, work in /tmp and add --env TMPDIR=/tmp");
+    }
     if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
         out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
     }

@@ -35,7 +35,7 @@ pub use after::settle_after;
 use drive::Drive;
 pub use grace::take_work;
 use home::{Home, Lock};
-pub use look::{Visit, all, has_any, has_run, of_last};
+pub use look::{Visit, all, has_any, has_run, note_beside_server, of_last};
 pub use result::add_last_lines;
 
 /// Run a job or sweep file and print its result; needs no server.

@@ -71,12 +71,14 @@ impl Home {
         let turn = File::create(self.root.join("memory.lock"));
         let _held = turn.and_then(|turn| turn.lock().map(|()| turn));
         let (mut taken, mut others) = (0u64, Vec::new());
-        let here = place();
+        let (here, above) = (place(), std::env::var("PRISM_JOB_ID").ok());
         let beside = std::fs::read_dir(&self.root);
         for entry in beside.into_iter().flatten().flatten() {
             let (root, dir) = (self.root.clone(), entry.path());
             let other = Self { root, dir };
-            if other.dir == self.dir || !other.is_locked() {
+            // The run that this one is a task of would wait for it.
+            let is_above = || other.job().is_some_and(|(id, _)| Some(id) == above);
+            if other.dir == self.dir || !other.is_locked() || is_above() {
                 continue;
             }
             let text = std::fs::read_to_string(other.dir.join("memory")).unwrap_or_default();

@@ -196,9 +196,12 @@ def under_timeout():
     assert "left 2 programs running" in " ".join(said.split()), said
 
 
-@check("a plain task can make sockets in its home", PLAIN)
+@check("a plain task is told where sockets fit, and its home does not hang on /tmp", PLAIN)
 def socket_at_home():
-    run(["prismctl", "run", "--", "python3", "-c", "import os, socket; socket.socket(socket.AF_UNIX).bind(os.path.expanduser('~/S.gpg-agent.browser'))"])
+    bind = "import os, socket; socket.socket(socket.AF_UNIX).bind(os.path.expanduser('~/S.gpg-agent.browser'))"
+    assert "HOME=$TMPDIR" in run(["prismctl", "run", "--retries", "0", "--", "python3", "-c", bind], status=1)
+    run(["prismctl", "run", "--", "sh", "-c", f'HOME=$TMPDIR python3 -c "{bind}"'])
+    run("mkdir home; prismctl run --volume home -- sh -c 'rm /tmp/prism-*; mkdir -p ~/home; touch ~/home/kept'; test -e home/kept")
 
 
 @check("a plain task that becomes another user is told why its folders are closed", PLAIN and ROOT)
@@ -314,7 +317,8 @@ def refusal():
     assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
-    assert "without this server, such as command" in run("prismctl job ls")
+    assert "allows no plain" in run("prismctl run --isolation none --name plain -- true")
+    assert "without this server, such as plain, command" in run("prismctl job ls")
     assert "the same `prismctl run`" in run("prismctl job retry command", status=None)
     run("kill $(cat pid)")
 

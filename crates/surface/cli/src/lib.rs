@@ -222,7 +222,11 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
     if target.may_be_gone() && is_told_here() && !context::answers_here(&target.api) {
         return without_server(command, out);
     }
-    let is_job_list = matches!(command, Command::Job(JobCommand::Ls { .. }));
+    let listed = match command {
+        Command::Job(JobCommand::Ls { .. }) => Some("job"),
+        Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
+        _ => None,
+    };
     let retried_here = is_retry_of_run(&command);
     let mut is_here = false;
     let done = finish(runtime()?, async {
@@ -240,8 +244,12 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
             _ => server.hint(failure, &about),
         })
     });
-    if is_job_list && done.is_ok() && !target.named && out.format == output::Format::Table {
-        verb::run::note_beside_server(out);
+    if let Some(noun) = listed
+        && done.is_ok()
+        && !target.named
+        && out.format == output::Format::Table
+    {
+        verb::run::note_beside_server(noun, out);
     }
     match Cli::read(&std::env::args_os().collect::<Vec<_>>()) {
         // It ran without the server, which may have been started since.

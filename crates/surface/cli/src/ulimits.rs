@@ -12,9 +12,9 @@ const LIMITS: [(Resource, &str, char); 4] = [
     (Resource::Cpu, "of a processor", 't'),
 ];
 
-/// Those that are set, for people. Within a task they are Prism's own.
+/// Those that are set, for people. Within a task or a sandbox they are Prism's own.
 pub fn told() -> Option<String> {
-    if std::env::var_os("PRISM_JOB_ID").is_some() {
+    if std::env::var_os("PRISM_JOB_ID").is_some() || is_in_sandbox() {
         return None;
     }
     let set = LIMITS.iter().filter_map(|(resource, of, letter)| {
@@ -29,6 +29,10 @@ pub fn told() -> Option<String> {
     (!set.is_empty()).then(|| {
         format!("each process that is started from this shell, Prism's own too, may have at most {set}, whatever a job asks for; see /etc/security/limits.conf")
     })
+}
+
+fn is_in_sandbox() -> bool {
+    std::fs::read("/proc/1/cmdline").is_ok_and(|line| line.starts_with(b"prism-init"))
 }
 
 /// Whether a process that is started from here cannot have so much memory.

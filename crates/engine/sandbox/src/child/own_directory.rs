@@ -43,7 +43,6 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
         false => short.join("work"),
     };
     let text = |path: &Path| path.to_str().map(str::to_owned);
-    let home = text(&short.join("work"));
     let (work, temporary) = text(&work)
         .zip(text(&temporary))
         .ok_or("the path of the working directory is no text")?;
@@ -54,8 +53,8 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     // What only the machine has in a `/work` of its own is meant as it stands.
     let is_ours = |name: &str| is_in(Path::new(&work), name) || !is_in_machines_work(name);
     for told in program.env.iter_mut().filter(|(name, _)| name == "HOME") {
-        // Agents of ssh and gpg have their sockets there.
-        told.1 = moved(&told.1, home.as_ref().unwrap_or(&work), |_| true);
+        // Not by the short link: once that is removed, what is written to a volume beneath it would be lost.
+        told.1 = moved(&told.1, &work, |_| true);
     }
     program.cwd = moved(&program.cwd, &work, |_| true);
     let names_it = |told: &String| work_paths(told).any(|(_, name)| is_ours(name));

@@ -16,7 +16,7 @@ use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
+use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_SHADOW, NO_SOCKET, NO_THREAD, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -104,8 +104,11 @@ fn note_missing_of(
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
     note_of_shell(spec, message, out);
-    if is_plain && said(&["Permission denied"]) && rustix::process::geteuid().is_root() {
-        out.note("a plain task's own folders are closed to other users: for a program that becomes one, work in /tmp and add --env TMPDIR=/tmp");
+    if is_plain && said(&["Permission denied"]) && said(&["/tmp/prism-"]) {
+        out.note("if the program has become another user: a plain task's own folders are closed to those; work in /tmp, and add --env TMPDIR=/tmp");
+    }
+    if is_plain && said(NO_SOCKET) {
+        out.note("a plain task's directory and home have too long a path for sockets: make them in $TMPDIR, or begin its script with HOME=$TMPDIR");
     }
     if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
         out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");

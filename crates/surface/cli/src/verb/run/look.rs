@@ -48,7 +48,7 @@ pub fn has_any() -> bool {
 }
 
 /// Names those that a server's list lacks and that somebody may miss there: not over, or of the last day.
-pub fn note_beside_server(out: &Out) {
+pub fn note_beside_server(noun: &str, out: &Out) {
     const LATELY: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
     const NAMED: usize = 5;
     let used = |home: &Home| {
@@ -61,6 +61,7 @@ pub fn note_beside_server(out: &Out) {
     };
     let mut homes = Home::all();
     homes.retain(|home| home.is_unfinished() || used(home).is_some_and(|age| age < LATELY));
+    homes.retain(|home| noun == "job" || home.sweep().is_some());
     homes.sort_by_cached_key(used);
     let names: Vec<String> = homes
         .iter()
@@ -69,7 +70,7 @@ pub fn note_beside_server(out: &Out) {
         .take(NAMED)
         .collect();
     if !names.is_empty() {
-        out.note(&format!("not listed is what ran or runs here without this server, such as {}: prismctl job get NAME", names.join(", ")));
+        out.note(&format!("not listed is what ran or runs here without this server, such as {}: prismctl {noun} get NAME", names.join(", ")));
     }
 }
 

@@ -58,7 +58,7 @@ pub async fn reachable(
     Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
 }
 
-/// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
+/// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it or allows no plain process. Says so where what it builds on ran without the server.
 pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     let target = server.target();
     let is_own = !target.named && crate::context::answers_here(&target.api);
@@ -68,6 +68,10 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
             out.note("the server of this machine can make no sandboxes; running here instead");
             return false;
         }
+    }
+    if is_own && spec.isolation == IsolationSpec::None && is_alone_without_plain(server).await {
+        out.note("the server of this machine allows no plain processes (--allow-plain); running here instead");
+        return false;
     }
     let before = spec
         .after
@@ -84,6 +88,13 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
 async fn is_alone(server: &Server) -> bool {
     let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
     nodes.is_ok_and(|nodes| nodes["items"][1].is_null())
+}
+
+async fn is_alone_without_plain(server: &Server) -> bool {
+    let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
+    nodes.is_ok_and(|nodes| {
+        nodes["items"][1].is_null() && nodes["items"][0]["facts"]["allow_plain"] == false
+    })
 }
 
 /// What is at the address of a node that is gone; nothing when the answer is that node's own.

@@ -317,8 +317,9 @@ def refusal():
     assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
-    assert "allows no plain" in run("prismctl run --isolation none --name plain -- true")
-    assert "without this server, such as plain, command" in run("prismctl job ls")
+    assert "without this server, such as command" in run("prismctl job ls")
+    run("prismctl run --name hello -- true")
+    assert "a later run of hello" in run("prismctl job get hello")
     assert "the same `prismctl run`" in run("prismctl job retry command", status=None)
     run("kill $(cat pid)")
 

@@ -71,6 +71,27 @@ def volume():
     assert "show it read-only" in said, said
 
 
+@check("a mount beneath root's volume that maps no ids takes nothing from the rest", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
+def mount_beneath():
+    run("mkdir -p project/cache; mkdir -m 700 project/own; touch project/own/file; mount -t tmpfs cache project/cache; touch project/cache/kept")
+    run("prismctl run --local --volume project:ro -- ls project/own/file project/cache/kept; ended=$?; umount project/cache; exit $ended")
+
+
+@check("an automount beneath a volume is mounted for a task", ROOT and KERNEL >= (5, 12), on="")
+def automount():
+    run("mkdir -p /srv/real /mnt/nas/data; touch /srv/real/file; echo '/srv/real /mnt/nas/data none bind,noauto,x-systemd.automount 0 0' >> /etc/fstab")
+    run("systemctl daemon-reload; systemctl start mnt-nas-data.automount; prismctl run --local --volume /mnt/nas:ro -- ls nas/data/file")
+
+
+@check("huge pages are not offered as memory", ROOT, on="")
+def huge_pages():
+    before = document("prismctl doctor")["host"]["memory"]
+    run("sysctl vm.nr_hugepages=100")
+    after = document("prismctl doctor")["host"]["memory"]
+    run("sysctl vm.nr_hugepages=0")
+    assert before != after, before
+
+
 @check("root's task writes in a volume where its own files are given to it, as on 5.12 to 5.18", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
 def given():
     # This kernel maps no ids on a tmpfs.

@@ -24,7 +24,7 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         }
         IsolationSpec::Sandbox if !node.facts.isolation => {
             return Some(
-                "can make no sandbox (`prismctl doctor` there says why, such as a full disk; a container is allowed by docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; \
+                "can make no sandbox (`prismctl doctor` there says why; if it is a container: docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; \
                  with --allow-plain it runs job files that say `isolation: none`)"
                     .to_owned(),
             );

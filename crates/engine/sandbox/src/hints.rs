@@ -22,6 +22,10 @@ const CONTAINER: &str = "no sandbox can be made; allow this container to make th
                          `seccompProfile: {type: Unconfined}` and `appArmorProfile: {type: Unconfined}`; or \
                          run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
 
+const UNFILTERED: &str = "no sandbox can be made, though this container has no filter of system calls: it may need docker run \
+                          --security-opt apparmor=unconfined (`appArmorProfile: {type: Unconfined}`), or it is a chroot, as of buildah --isolation chroot; or \
+                          run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
+
 const APPARMOR: &str = "no sandbox can be made; this distribution lets only programs with an AppArmor profile make user namespaces: install the \
                         prism package, which brings one, or allow all: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0";
 
@@ -31,7 +35,7 @@ const OLD: &str = "no sandbox can be made by an ordinary account before Linux 5.
                    a server with --allow-plain for jobs with `isolation: none`";
 
 const NONE: &str = "no sandbox can be made; this machine allows no user namespaces, as some guides to hardening ask for: sudo sysctl \
-                    user.max_user_namespaces=15000, or run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with \
+                    user.max_user_namespaces=15000 (for a container, on its host), or run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with \
                     `isolation: none`";
 
 const CHROOT: &str = "no sandbox can be made; this is a chroot, where the kernel allows no user namespaces: start Prism outside of it, or enter the \
@@ -67,12 +71,14 @@ pub fn no_sandbox() -> String {
         EMULATED
     } else if in_chroot() {
         CHROOT
+    } else if is("user/max_user_namespaces", "0") {
+        NONE
+    } else if in_container() && !has_filter() {
+        UNFILTERED
     } else if in_container() {
         CONTAINER
     } else if user && is("kernel/apparmor_restrict_unprivileged_userns", "1") {
         APPARMOR
-    } else if is("user/max_user_namespaces", "0") {
-        NONE
     } else if user && is("kernel/unprivileged_userns_clone", "0") {
         USERNS
     } else if user && is_older_than((5, 11)) {

@@ -28,11 +28,12 @@ pub fn digest() -> u64 {
     hasher.finish()
 }
 
-/// Has the automounter mount what it would at the first look.
-pub fn demand(proof: SingleThread) {
+/// Has the automounter mount what it would at the first look beneath a folder.
+pub fn demand(proof: SingleThread, top: &Path) {
     LAST.set(None);
     let table = table();
-    let automatic = shown(&table).filter(|mount| mount.kind == "autofs");
+    let automatic = all(&table)
+        .filter(|mount| mount.kind == "autofs" && Path::new(mount.point).starts_with(top));
     let points: Vec<&str> = automatic.map(|mount| mount.point).collect();
     if points.is_empty() {
         return;

@@ -14,7 +14,7 @@ const MOST: u32 = 65_535;
 
 /// What lets root of a container map them.
 pub const FOR_ROOT: &str = "give root its powers over ids: docker run --cap-add=SETUID --cap-add=SETGID, the same under `capabilities.add` of the pod or in \
-     CapabilityBoundingSet= of the service";
+     CapabilityBoundingSet= of the service; a rootless engine needs a range in /etc/subuid and /etc/subgid for its account";
 
 /// What lets an account map them that has changed its group.
 pub const OWN_GROUP: &str = "newuidmap refuses while the account has another group than its own, as after newgrp or sg: end this with \

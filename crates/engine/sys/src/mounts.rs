@@ -211,8 +211,11 @@ fn remount(at: &Path, read_only: bool) -> io::Result<()> {
     mount("none", at, "none", flags, "")
 }
 
-/// Where something is mounted beneath a mount of this namespace.
-fn beneath(target: &Path) -> io::Result<Vec<PathBuf>> {
+/// Where something is mounted beneath a path of this namespace.
+///
+/// # Errors
+/// When the path or the table of mounts is not there.
+pub fn beneath(target: &Path) -> io::Result<Vec<PathBuf>> {
     let top = std::fs::canonicalize(target)?;
     // In a root that is being built, the one for its programs may be there already, and nowhere else.
     let mut roots: Vec<&Path> = top.ancestors().skip(1).collect();

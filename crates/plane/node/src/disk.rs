@@ -38,15 +38,14 @@ fn room(data: &Path, store: &Keeper, node: &str) -> DiskRoom {
     if store.is_disk_full() {
         return DiskRoom::Full(format!("the data disk of {node} is full"));
     }
-    let Ok(disk) = rustix::fs::statvfs(data) else {
+    let Some(prism_worker::Disk { bytes, files }) = prism_worker::Disk::of(data) else {
         return DiskRoom::Enough;
     };
-    let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if disk.f_files > 0 && disk.f_favail < (disk.f_files / 20).min(FILES_KEPT) {
+    let (total, free) = (bytes.total, bytes.free);
+    if files.total > 0 && files.free < (files.total / 20).min(FILES_KEPT) {
         return DiskRoom::Low(format!(
             "the data disk of {node} takes only {} more files (inodes), which are kept for work that was accepted",
-            disk.f_favail
+            files.free
         ));
     }
     if free >= kept(total) {

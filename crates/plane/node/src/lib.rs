@@ -54,7 +54,7 @@ pub use prism_control::ControlError;
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_identity::{ClusterId, CommonToken, JoinToken};
 pub use prism_vault::Config as VaultConfig;
-pub use prism_worker::{PlainInstead, capacity, memory};
+pub use prism_worker::{Disk, PlainInstead, capacity, memory};
 pub use recover::{LeftBehind, Survey, Survivor, survey};
 pub use remembered::{StartedAs, started_as};
 pub use worker_node::{WorkerNode, start_worker};

@@ -192,18 +192,18 @@ fn of_machine() -> Option<(u64, u64)> {
             .ok()
             .map(|kib| kib * 1024)
     };
-    let total = field("MemTotal:")?;
+    // Huge pages that are set aside are of no use to other programs.
+    let total = field("MemTotal:")?.saturating_sub(field("Hugetlb:").unwrap_or(0));
     Some((total.saturating_sub(field("MemAvailable:")?), total))
 }
 
 /// Disk in use (what others cannot have) and in all, bytes.
 pub(crate) fn disk(path: &Path) -> Option<(u64, u64)> {
-    let stat = rustix::fs::statvfs(path).ok()?;
-    let total = stat.f_blocks * stat.f_frsize;
-    let used = total.saturating_sub(stat.f_bavail * stat.f_frsize);
+    let crate::Disk { bytes, files } = crate::Disk::of(path)?;
+    let (total, used) = (bytes.total, bytes.total.saturating_sub(bytes.free));
     // A disk that takes no more files is as full as one without bytes. Some file systems have no number of them.
-    let files = u128::from(stat.f_files.saturating_sub(stat.f_favail));
-    let by_files = (files * u128::from(total)).checked_div(u128::from(stat.f_files));
+    let taken = u128::from(files.total.saturating_sub(files.free));
+    let by_files = (taken * u128::from(total)).checked_div(u128::from(files.total));
     let by_files = u64::try_from(by_files.unwrap_or(0)).unwrap_or(total);
     Some((used.max(by_files), total))
 }

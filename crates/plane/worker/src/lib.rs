@@ -10,6 +10,7 @@ mod caller;
 mod channels;
 mod config;
 mod cpu_time;
+mod disk;
 mod facts;
 mod inputs;
 mod journal;
@@ -29,6 +30,7 @@ mod spread;
 mod version_files;
 
 pub use config::{Config, PlainInstead};
+pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
 pub use scratch::make_own;
 pub use session::{Worker, WorkerError};

@@ -239,6 +239,9 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
         if let (Err(e), Some(job), false) = (&done, &ran_here, target.named) {
             is_here = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;
         }
+        if let Some(job) = ran_here.as_ref().filter(|_| !is_here && !target.named) {
+            verb::run::note_later_run(job, &server, out).await;
+        }
         done.map_err(|failure| match failure.reason() {
             Some(Reason::NotFound) if retried_here => failure.next(RUN_AGAIN),
             _ => server.hint(failure, &about),

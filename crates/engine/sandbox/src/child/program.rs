@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path};
 
@@ -105,10 +106,31 @@ pub fn why(name: &str, dir: &Path, error: &io::Error) -> String {
             "program may not be run: {name}, as its file system is mounted noexec; {}",
             hints::ELSEWHERE
         ),
+        Some(libc::EACCES) if is_closed_to_others(name, dir) => format!(
+            "program may not be run: {name} is closed to others, and a sandbox has of the machine's programs only what everybody may use: chmod -R o+rX what was installed"
+        ),
         Some(libc::EACCES) => format!("program may not be run: {name}"),
         Some(libc::ENOEXEC) => format!("not a program (no #! line and no known format): {name}"),
         _ => format!("start {name}: {error}"),
     }
+}
+
+/// Whether a program is a stranger's, who alone may run it or enter its folder, as after an installation under umask 027.
+fn is_closed_to_others(name: &str, from: &Path) -> bool {
+    const STRANGER: u32 = 65_534;
+    let is_closed = |at: &Path| {
+        fs::metadata(at).is_ok_and(|m| m.uid() == STRANGER && m.mode() & 0o101 == 0o100)
+    };
+    places(name, from).any(|place| place.ancestors().any(is_closed))
+}
+
+/// Where a program may be.
+fn places<'a>(name: &'a str, from: &'a Path) -> impl Iterator<Item = std::path::PathBuf> + 'a {
+    let dirs = match name.contains('/') {
+        true => "",
+        false => DEFAULT_PATH,
+    };
+    dirs.split(':').map(move |dir| from.join(dir).join(name))
 }
 
 /// The reason of a program that is not there.
@@ -118,12 +140,7 @@ pub fn not_found(name: &str) -> String {
 
 /// What was not found: the program, or what it needs to be started.
 fn missing(name: &str, from: &Path) -> String {
-    let dirs = match name.contains('/') {
-        true => "",
-        false => DEFAULT_PATH,
-    };
-    let places = dirs.split(':').map(|dir| from.join(dir).join(name));
-    let Some(place) = places.into_iter().find(|at| at.symlink_metadata().is_ok()) else {
+    let Some(place) = places(name, from).find(|at| at.symlink_metadata().is_ok()) else {
         return not_found(name);
     };
     let mut first = Vec::new();

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -22,30 +23,68 @@ pub struct Source {
 
 /// Takes those of a launch, while the host's tree is still there.
 pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<Source>> {
-    let take = |volume: Volume| {
+    // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
+    let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
+    let mut sources = Vec::new();
+    for volume in launch.volumes() {
         let named = format_args!("show {}", volume.path.display());
         let found = fs::metadata(&volume.path).step(named)?;
         if ctx.template.owners != Owners::Same {
             check_owner(&volume, &found)?;
         }
-        let is_folder = found.is_dir();
+        let top = fs::canonicalize(&volume.path).step(named)?;
+        crate::host_mounts::demand(ctx.proof, &top);
         let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
-        // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
-        let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
-        if let Err(refused) = tree.restrict(volume.read_only, ids) {
-            if ids.is_none() {
-                return Err(refused).step(named);
+        match tree.restrict(volume.read_only, ids) {
+            Ok(()) => sources.push(Source {
+                tree,
+                is_folder: found.is_dir(),
+                volume,
+            }),
+            Err(refused) if ids.is_none() => return Err(refused).step(named),
+            // One file system that maps no ids must not take them from the others.
+            Err(_) => {
+                let beneath = mounted_beneath(&volume, &top);
+                for part in std::iter::once(volume).chain(beneath) {
+                    sources.push(open_one_mount(part, ids)?);
+                }
             }
-            check_unmapped(&volume, &found, &refused)?;
-            tree.restrict(volume.read_only, None).step(named)?;
         }
-        Ok(Source {
-            tree,
-            is_folder,
-            volume,
+    }
+    Ok(sources)
+}
+
+/// The mounts beneath a volume, upper ones first, each as a volume.
+fn mounted_beneath(volume: &Volume, top: &Path) -> Vec<Volume> {
+    let mut points = mounts::beneath(top).unwrap_or_default();
+    points.sort();
+    points.dedup();
+    let part = |path: PathBuf| {
+        // Another mount may cover it.
+        let opened = fs::metadata(&path);
+        let at = volume.at.join(path.strip_prefix(top).ok()?);
+        opened.is_ok().then_some(Volume {
+            path,
+            at,
+            read_only: volume.read_only,
         })
     };
-    launch.volumes().map(take).collect()
+    points.into_iter().filter_map(part).collect()
+}
+
+fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {
+    let named = format_args!("show {}", volume.path.display());
+    let found = fs::metadata(&volume.path).step(named)?;
+    let mut tree = mounts::clone_tree(&volume.path, false).step(named)?;
+    if let Err(refused) = tree.restrict(volume.read_only, ids) {
+        check_unmapped(&volume, &found, &refused)?;
+        tree.restrict(volume.read_only, None).step(named)?;
+    }
+    Ok(Source {
+        tree,
+        is_folder: found.is_dir(),
+        volume,
+    })
 }
 
 /// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.

@@ -214,6 +214,9 @@ fn without_users(uid: Option<u32>) -> Capability {
             "newuidmap and newgidmap refuse: they have to be set-uid root"
         }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
+        false if Path::new("/usr/bin/newuidmap").exists() => {
+            "give this account a range that is nobody else's in /etc/subuid and /etc/subgid: usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"
+        }
         false => {
             "install uidmap, and give this account a range that is nobody else's in /etc/subuid and /etc/subgid: \
              usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"

@@ -37,8 +37,13 @@ pub const NO_MEMORY: &[&str] = &[
     "insufficient memory for the Java Runtime",
 ];
 
-/// What Python and ssh say of a socket whose path has more than 107 bytes.
-pub const NO_SOCKET: &[&str] = &["AF_UNIX path too long", "too long for Unix domain socket"];
+/// What Python, ssh and gpg say of a socket whose path has more than 107 bytes.
+pub const NO_SOCKET: &[&str] = &[
+    "AF_UNIX path too long",
+    "too long for Unix domain socket",
+    "No agent running",
+    "can't connect to the agent",
+];
 
 /// What sanitizers say that could not reserve their addresses.
 pub const NO_SHADOW: &[&str] = &["ReserveShadowMemoryRange", "Sanitizer failed to allocate"];

@@ -47,33 +47,6 @@ pub fn has_any() -> bool {
     Home::all().iter().any(|home| home.job().is_some())
 }
 
-/// Names those that a server's list lacks and that somebody may miss there: not over, or of the last day.
-pub fn note_beside_server(noun: &str, out: &Out) {
-    const LATELY: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
-    const NAMED: usize = 5;
-    let used = |home: &Home| {
-        std::fs::metadata(home.dir.join("lock"))
-            .ok()?
-            .modified()
-            .ok()?
-            .elapsed()
-            .ok()
-    };
-    let mut homes = Home::all();
-    homes.retain(|home| home.is_unfinished() || used(home).is_some_and(|age| age < LATELY));
-    homes.retain(|home| noun == "job" || home.sweep().is_some());
-    homes.sort_by_cached_key(used);
-    let names: Vec<String> = homes
-        .iter()
-        .filter_map(Home::job)
-        .map(|(_, name)| name)
-        .take(NAMED)
-        .collect();
-    if !names.is_empty() {
-        out.note(&format!("not listed is what ran or runs here without this server, such as {}: prismctl {noun} get NAME", names.join(", ")));
-    }
-}
-
 /// Does something with a job that ran or runs here without a server: the last one of that name or id. `None` if there is none.
 ///
 /// # Errors

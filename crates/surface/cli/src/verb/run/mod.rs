@@ -1,6 +1,7 @@
 //! `run FILE`: a job or sweep from its file to its result, on the server that is known or on an embedded node.
 
 mod after;
+mod beside_server;
 mod by_hand;
 mod drive;
 mod earlier;
@@ -32,10 +33,11 @@ use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
 pub use after::settle_after;
+pub use beside_server::{note_beside_server, note_later_run};
 use drive::Drive;
 pub use grace::take_work;
 use home::{Home, Lock};
-pub use look::{Visit, all, has_any, has_run, note_beside_server, of_last};
+pub use look::{Visit, all, has_any, has_run, of_last};
 pub use result::add_last_lines;
 
 /// Run a job or sweep file and print its result; needs no server.

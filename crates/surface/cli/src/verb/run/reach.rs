@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_api::Op;
 use prism_client::{Ask, ClientError};
-use prism_spec::{ANYHOW, IsolationSpec, JobSpec};
+use prism_spec::{ANYHOW, ImageRef, IsolationSpec, JobSpec};
 use prism_types::Reason;
 
 use super::{Visit, has_run};
@@ -58,20 +58,18 @@ pub async fn reachable(
     Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
 }
 
-/// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it or allows no plain process. Says so where what it builds on ran without the server.
+/// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
 pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     let target = server.target();
     let is_own = !target.named && crate::context::answers_here(&target.api);
-    if (target.may_be_gone() || is_own) && spec.isolation == IsolationSpec::Sandbox {
+    // An image is of a server, and needs a sandbox here too.
+    let runs_plain = spec.isolation == IsolationSpec::Sandbox && spec.image == ImageRef::Host;
+    if (target.may_be_gone() || is_own) && runs_plain {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
         if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
             out.note("the server of this machine can make no sandboxes; running here instead");
             return false;
         }
-    }
-    if is_own && spec.isolation == IsolationSpec::None && is_alone_without_plain(server).await {
-        out.note("the server of this machine allows no plain processes (--allow-plain); running here instead");
-        return false;
     }
     let before = spec
         .after
@@ -88,13 +86,6 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
 async fn is_alone(server: &Server) -> bool {
     let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
     nodes.is_ok_and(|nodes| nodes["items"][1].is_null())
-}
-
-async fn is_alone_without_plain(server: &Server) -> bool {
-    let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
-    nodes.is_ok_and(|nodes| {
-        nodes["items"][1].is_null() && nodes["items"][0]["facts"]["allow_plain"] == false
-    })
 }
 
 /// What is at the address of a node that is gone; nothing when the answer is that node's own.

@@ -40,13 +40,12 @@ impl Home {
 
     /// What is free where runs are kept.
     fn free(&self) -> Option<u64> {
-        let places = [&self.dir, &self.root].into_iter();
-        let mut places = places.filter_map(|place| rustix::fs::statvfs(place).ok());
+        let places = [&self.dir, &self.root];
+        let disk = places
+            .into_iter()
+            .find_map(|place| prism_node::Disk::of(place))?;
         // A ramfs tells no size.
-        places
-            .next()
-            .filter(|s| s.f_blocks > 0)
-            .map(|s| s.f_bavail * s.f_frsize)
+        (disk.bytes.total > 0).then_some(disk.bytes.free)
     }
 
     /// Refuses a run for which there is no room: it would wait for some without a word.

@@ -27,7 +27,7 @@ pub(super) async fn tell(
             told = false;
         } else if !told && let Some(node) = full_node(server, sandbox).await {
             out.note(&format!(
-                "the disk with the data of node {node} is full: what the command prints, and its end, wait until there is room"
+                "the disk with the data of node {node} is full, or its account's quota: what the command prints, and its end, wait until there is room"
             ));
             told = true;
         }

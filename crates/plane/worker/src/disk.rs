@@ -1,0 +1,116 @@
+//! How much of a disk this account can have: what the file system has left, or its quota there.
+
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use nix::sys::quota::{Dqblk, QuotaType, quotactl_get};
+use rustix::thread::{SecureComputingMode, secure_computing_mode};
+
+/// Of bytes, or of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    /// What there is in all; 0 where the file system does not tell.
+    pub total: u64,
+    /// What is left of it.
+    pub free: u64,
+}
+
+/// The disk that a path is on.
+#[derive(Clone, Copy, Debug)]
+pub struct Disk {
+    /// Its bytes.
+    pub bytes: Room,
+    /// Its files (inodes).
+    pub files: Room,
+}
+
+impl Disk {
+    /// As it is now.
+    pub fn of(path: &Path) -> Option<Self> {
+        let stat = rustix::fs::statvfs(path).ok()?;
+        let mut disk = Self {
+            bytes: Room {
+                total: stat.f_blocks.saturating_mul(stat.f_frsize),
+                free: stat.f_bavail.saturating_mul(stat.f_frsize),
+            },
+            files: Room {
+                total: stat.f_files,
+                free: stat.f_favail,
+            },
+        };
+        for quota in quotas(path) {
+            let limits = (quota.blocks_hard_limit(), quota.blocks_soft_limit());
+            let kib = limit(limits, quota.block_time_limit());
+            disk.bytes.narrow(
+                kib.map(|kib| kib.saturating_mul(1024)),
+                quota.occupied_space(),
+            );
+            let limits = (quota.inodes_hard_limit(), quota.inodes_soft_limit());
+            disk.files.narrow(
+                limit(limits, quota.inode_time_limit()),
+                quota.allocated_inodes(),
+            );
+        }
+        Some(disk)
+    }
+}
+
+impl Room {
+    fn narrow(&mut self, limit: Option<u64>, used: Option<u64>) {
+        if let Some((total, used)) = limit.zip(used) {
+            self.total = self.total.min(total);
+            self.free = self.free.min(total.saturating_sub(used));
+        }
+    }
+}
+
+/// Those of this account and its group. None binds root.
+fn quotas(path: &Path) -> Vec<Dqblk> {
+    let (uid, gid) = (rustix::process::geteuid(), rustix::process::getegid());
+    // A service's filter of system calls would kill for asking.
+    let may_ask = || matches!(secure_computing_mode(), Ok(SecureComputingMode::Disabled));
+    let Some(stat) = rustix::fs::stat(path)
+        .ok()
+        .filter(|_| !uid.is_root() && may_ask())
+    else {
+        return Vec::new();
+    };
+    let (major, minor) = (
+        rustix::fs::major(stat.st_dev),
+        rustix::fs::minor(stat.st_dev),
+    );
+    let device = format!("/dev/block/{major}:{minor}");
+    [
+        (QuotaType::USRQUOTA, uid.as_raw()),
+        (QuotaType::GRPQUOTA, gid.as_raw()),
+    ]
+    .into_iter()
+    .filter_map(|(kind, id)| quotactl_get(kind, device.as_str(), id.cast_signed()).ok())
+    .collect()
+}
+
+/// The one that refuses writes: the soft one once its grace is over. 0 is none.
+fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) -> Option<u64> {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
+    let soft = soft.filter(|_| grace_ends.is_some_and(|at| (1..=now).contains(&at)));
+    [hard, soft]
+        .into_iter()
+        .flatten()
+        .filter(|most| *most > 0)
+        .min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_soft_limit_holds_once_its_grace_is_over() {
+        assert_eq!(limit((Some(9), Some(5)), Some(0)), Some(9));
+        assert_eq!(limit((Some(9), Some(5)), Some(u64::MAX)), Some(9));
+        assert_eq!(limit((Some(0), Some(5)), Some(1)), Some(5));
+        assert_eq!(limit((Some(0), Some(0)), Some(0)), None);
+    }
+}

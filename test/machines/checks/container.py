@@ -210,6 +210,17 @@ def steps_down():
     run("prismctl run --env TMPDIR=/tmp -- setpriv --reuid 65534 mktemp")
 
 
+@check("root's plain task has root's powers over other users where sandboxes run too", OPEN and ROOT)
+def powers():
+    run("install -d -o 1000 annas; prismctl run --isolation none -- sh -ec \"touch $PWD/annas/x; chown 1000 $PWD/annas/x; setpriv --reuid 1000 true; ! mount -t tmpfs x /mnt\"")
+
+
+@check("a folder of root's in an account's home is named", PLAIN and ROOT)
+def closed_home():
+    run("install -d -o 1000 /home/dev; mkdir -p /home/dev/.local/share")
+    assert "chown 1000 /home/dev/.local)" in run("cd /; HOME=/home/dev setpriv --reuid 1000 prismctl run -- true")
+
+
 @check("a file with holes that is too long is disk_exceeded", OPEN)
 def holes():
     assert "disk_exceeded" in run("XDG_STATE_HOME=/dev/shm/holes prismctl run --retries 0 --disk 10Mi -- truncate -s 8G image", status=1)

@@ -28,19 +28,31 @@ pub fn digest() -> u64 {
     hasher.finish()
 }
 
-/// Has the automounter mount what it would at the first look beneath a folder.
-pub fn demand(proof: SingleThread, top: &Path) {
-    LAST.set(None);
+/// The places beneath a folder that an automounter has.
+fn automatic(top: &Path) -> Vec<String> {
     let table = table();
-    let automatic = all(&table)
+    let all = all(&table)
         .filter(|mount| mount.kind == "autofs" && Path::new(mount.point).starts_with(top));
-    let points: Vec<&str> = automatic.map(|mount| mount.point).collect();
-    if points.is_empty() {
+    all.map(|mount| mount.point.to_owned()).collect()
+}
+
+/// Has the automounter mount what it would at the first look beneath a folder, however long that takes.
+pub fn demand_beneath(top: &Path) {
+    automatic(top)
+        .iter()
+        .for_each(|at| drop(std::fs::read_dir(at)));
+}
+
+/// The same beneath `/usr`, for a process that must not wait long.
+pub fn demand(proof: SingleThread) {
+    LAST.set(None);
+    let top = Path::new("/usr");
+    if automatic(top).is_empty() {
         return;
     }
     match process::fork(proof, 0, None) {
         Ok(Fork::Child) => {
-            points.iter().for_each(|at| drop(std::fs::read_dir(at)));
+            demand_beneath(top);
             process::exit(0)
         }
         Ok(Fork::Parent(pid)) => {

@@ -122,7 +122,7 @@ impl Template {
     pub fn make(proof: SingleThread, plan: &Plan<'_>) -> Result<Self, String> {
         let at = plan.at();
         fs::create_dir_all(&at).map_err(|e| format!("make {}: {e}", at.display()))?;
-        crate::host_mounts::demand(proof, Path::new("/usr"));
+        crate::host_mounts::demand(proof);
         let of = Some(Stamp::now());
         let shares_proc = plan.user && !can_mount_proc(proof, &at);
         let (mut from, mut to) = io::pipe().map_err(|e| e.to_string())?;

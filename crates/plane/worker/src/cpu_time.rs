@@ -1,6 +1,7 @@
 //! How long this node's processors were busy: the machine's, or the share of them that its container is limited to.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -13,9 +14,27 @@ fn read(name: &str) -> String {
     fs::read_to_string(format!("/sys/fs/cgroup/{name}")).unwrap_or_default()
 }
 
-/// `QUOTA PERIOD` at the root of cgroup v1.
+/// This process's group of a controller of cgroup v1. Most containers see only that, as the root; some see the whole tree.
+pub(crate) fn group_of_v1(controller: &str) -> PathBuf {
+    let root = Path::new("/sys/fs/cgroup").join(controller);
+    let all = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = all.lines().find_map(|line| {
+        let (controllers, way) = line.split_once(':')?.1.split_once(":/")?;
+        controllers
+            .split(',')
+            .any(|name| name == controller)
+            .then(|| root.join(way))
+    });
+    own.filter(|dir| dir.is_dir()).unwrap_or(root)
+}
+
+fn read_v1(controller: &str, name: &str) -> String {
+    fs::read_to_string(group_of_v1(controller).join(name)).unwrap_or_default()
+}
+
+/// `QUOTA PERIOD` of cgroup v1.
 pub(crate) fn quota_of_v1() -> String {
-    read("cpu/cpu.cfs_quota_us") + &read("cpu/cpu.cfs_period_us")
+    read_v1("cpu", "cpu.cfs_quota_us") + &read_v1("cpu", "cpu.cfs_period_us")
 }
 
 /// Thousandths of a processor, of `QUOTA PERIOD`.
@@ -34,7 +53,13 @@ fn of_container() -> Option<(u64, u64)> {
     let stat = read("cpu.stat");
     let used: u64 = match stat.lines().find_map(|l| l.strip_prefix("usage_usec ")) {
         Some(micros) => micros.parse().ok()?,
-        None => read("cpuacct/cpuacct.usage").trim().parse::<u64>().ok()? / 1_000,
+        None => {
+            read_v1("cpuacct", "cpuacct.usage")
+                .trim()
+                .parse::<u64>()
+                .ok()?
+                / 1_000
+        }
     };
     let time = clock_gettime(ClockId::Monotonic);
     let time = u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1_000).ok()?;

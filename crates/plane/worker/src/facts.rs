@@ -135,7 +135,7 @@ fn of_container() -> Option<(u64, u64)> {
         .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-        of(Path::new("/sys/fs/cgroup/memory"), limit, used)
+        of(&cpu_time::group_of_v1("memory"), limit, used)
     })
 }
 

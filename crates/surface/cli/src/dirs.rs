@@ -141,11 +141,29 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         true if is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
         true => {
             return Err(format!(
-                "this account can write neither in its home nor in {OF_MACHINE}: say where to keep data with --data-dir"
+                "{}, nor can {OF_MACHINE}: say where to keep data with --data-dir",
+                why_temporary()
             ));
         }
     };
     Ok(base)
+}
+
+/// Why this account's state is not in its home. An engine makes the folders above a volume as root.
+pub fn why_temporary() -> String {
+    let own = rustix::process::geteuid().as_raw();
+    let state = home(".local/state")
+        .filter(|_| std::env::home_dir().is_some_and(|home| home.exists() && is_writable(&home)));
+    let closed = state
+        .as_deref()
+        .and_then(|state| state.ancestors().find(|dir| dir.exists()));
+    match closed.filter(|dir| !is_writable(dir)) {
+        Some(dir) => format!(
+            "{0} cannot be written to (as root: chown {own} {0})",
+            dir.display()
+        ),
+        None => "this account's home directory cannot be written to".to_owned(),
+    }
 }
 
 /// Whether this is root on a machine that has such settings.

@@ -510,10 +510,19 @@ pub fn plain(ctx: &Context<'_>, joins: &[BorrowedFd<'_>], launch: &Launch, mut s
         let program = launch.program.as_ref().ok_or("no program")?;
         let each = Each::plain(&launch.limits).with_files_of(disk_of(launch));
         each.set(ctx.grouped)?;
-        if let Some((uid, gid)) = ctx.user {
-            // Back to the user's own numbers, without the powers of the supervisor's namespace.
-            process::unshare(ctx.proof, libc::CLONE_NEWUSER).step("leave the namespace")?;
-            crate::slots::map_self(uid, gid).step("take the user's own ids")?;
+        match ctx.user {
+            // Root of a container has its own numbers here already, and keeps its powers over other users; not that over these mounts.
+            Some((0, 0)) => rustix::thread::remove_capability_from_bounding_set(
+                rustix::thread::CapabilitySet::SYS_ADMIN,
+            )
+            .map_err(std::io::Error::from)
+            .step("give up mounting")?,
+            Some((uid, gid)) => {
+                // Back to the user's own numbers, without the powers of the supervisor's namespace.
+                process::unshare(ctx.proof, libc::CLONE_NEWUSER).step("leave the namespace")?;
+                crate::slots::map_self(uid, gid).step("take the user's own ids")?;
+            }
+            None => {}
         }
         creds::umask(own_umask());
         let at_home = match &launch.scratch {

@@ -33,7 +33,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
             check_owner(&volume, &found)?;
         }
         let top = fs::canonicalize(&volume.path).step(named)?;
-        crate::host_mounts::demand(ctx.proof, &top);
+        crate::host_mounts::demand_beneath(&top);
         let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
         match tree.restrict(volume.read_only, ids) {
             Ok(()) => sources.push(Source {

@@ -29,6 +29,13 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
         let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
         note_missing_of(spec, is_plain, task.message.as_deref(), origin, out);
+        let is_bus_error = task.signal == Some(rustix::process::Signal::BUS.as_raw())
+            || task
+                .message
+                .is_some_and(|message| says(&message, &["bus error", "Bus error"]));
+        if is_plain && is_bus_error && prism_sandbox::in_container() {
+            out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+        }
     }
 }
 
@@ -109,9 +116,6 @@ fn note_missing_of(
     }
     if is_plain && said(NO_SOCKET) {
         out.note("a plain task's directory and home have too long a path for sockets: make them in $TMPDIR, or begin its script with HOME=$TMPDIR");
-    }
-    if is_plain && said(&["bus error", "Bus error"]) && prism_sandbox::in_container() {
-        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
     }
     if !is_plain {
         note_of_sandbox(spec, message, out);

@@ -122,6 +122,9 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     if prism_sandbox::own_server_ends_at_logout() {
         out.note("this account's server ends with all its work at the last logout, unless: sudo loginctl enable-linger $(id -un)");
     }
+    if dirs::state().is_some_and(|state| dirs::is_temporary(&state)) {
+        out.note(&dirs::why_temporary());
+    }
     for note in crate::ulimits::told().into_iter().chain(file_trouble) {
         out.note(&note);
     }

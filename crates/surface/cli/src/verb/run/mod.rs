@@ -209,7 +209,8 @@ fn take(home: &Home, out: &Out) -> Result<Lock, Failure> {
     home.has_room()?;
     if dirs::is_temporary(&home.root) {
         out.note(&format!(
-            "this account's home directory cannot be written to: what the run keeps is in {}",
+            "{}: what the run keeps is in {}",
+            dirs::why_temporary(),
             home.root.display()
         ));
     }

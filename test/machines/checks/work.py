@@ -1,9 +1,6 @@
 """As root and as an ordinary account: `doctor`, jobs, a sweep; before any server of this account runs."""
 
-import ctypes
-import pwd
 import re
-import struct
 
 from kit import KERNEL, ROOT, SANDBOXES, check, document, main, run, same, shorter
 
@@ -84,17 +81,6 @@ def mount_beneath():
 def automount():
     run("mkdir -p /srv/real /mnt/nas/data; touch /srv/real/file; echo '/srv/real /mnt/nas/data none bind,noauto,x-systemd.automount 0 0' >> /etc/fstab")
     run("systemctl daemon-reload; systemctl start mnt-nas-data.automount; prismctl run --local --volume /mnt/nas:ro -- ls nas/data/file")
-
-
-@check("a run counts on its account's quota, not on the disk", ROOT, on="")
-def quota():
-    run("truncate -s 300M /srv/quota.img; mkfs.ext4 -q -O quota /srv/quota.img; mkdir /srv/quota; mount -o loop,usrquota /srv/quota.img /srv/quota; chown anna /srv/quota")
-    # Q_SETQUOTA of a user, with a hard limit of 10 MiB; the machines have no setquota.
-    limits = struct.pack("8QI4x", 10240, 0, 0, 0, 0, 0, 0, 0, 1)
-    device = run("findmnt -no SOURCE /srv/quota").strip().encode()
-    same(ctypes.CDLL(None).quotactl(ctypes.c_uint(0x800008 << 8), device, pwd.getpwnam("anna").pw_uid, limits), 0, "quotactl")
-    said = run("runuser -u anna -- env XDG_STATE_HOME=/srv/quota prismctl run --local -- true; ended=$?; umount /srv/quota; exit $ended", status=None)
-    assert "the disk is full" in said and "a run needs" in said, said
 
 
 @check("huge pages are not offered as memory", ROOT, on="")

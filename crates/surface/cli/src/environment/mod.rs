@@ -1,6 +1,7 @@
 //! Hints for those whose task lacked what their own shell has: files, packages and programs of this machine, its memory, its network.
 
 mod installed;
+mod limits;
 mod sandbox;
 mod shell;
 mod words;
@@ -11,12 +12,12 @@ use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::TaskState;
 
 use crate::listing::pages;
-use crate::output::{Out, human};
+use crate::output::Out;
 use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{IN_PROJECT, NO_MEMORY, NO_MODULE, NO_PROCESS, NO_SHADOW, NO_SOCKET, NO_THREAD, says};
+use words::{IN_PROJECT, NO_MODULE, NO_SOCKET, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -60,32 +61,7 @@ fn note_missing_of(
             "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits"
         ));
     }
-    if said(NO_MEMORY) && crate::ulimits::deny(spec.resources.memory.0) {
-        out.note("a task that is started from this shell has less memory than the job asks for: see ulimit -v and -d");
-    } else if said(NO_MEMORY) {
-        out.note(&format!(
-            "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
-            human::size(spec.resources.memory.0)
-        ));
-    }
-    if said(NO_SHADOW) {
-        out.note("without control groups the limit on memory counts what a program reserves, and sanitizers reserve terabytes: run it where `prismctl doctor` finds `cgroup-memory`");
-    }
-    if said(NO_THREAD) {
-        out.note(&format!(
-            "a task has {} processes and threads (`pids`), and without control groups each thread counts {} (ulimit -s) of its {} of memory (--memory)",
-            spec.pids,
-            human::size(rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(8 << 20)),
-            human::size(spec.resources.memory.0)
-        ));
-    }
-    let most = rustix::process::getrlimit(rustix::process::Resource::Nproc).current;
-    if let Some(most) = most.filter(|most| *most < 2 * u64::from(spec.pids))
-        && (said(NO_THREAD) || said(NO_PROCESS))
-        && !rustix::process::geteuid().is_root()
-    {
-        out.note(&format!("on this machine your account may have {most} processes and threads in all (ulimit -u, /etc/security/limits.conf)"));
-    }
+    limits::note_of_limits(spec, message, out);
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(
             "a task has no variables of your shell: pass it on with --env {name}"

@@ -82,6 +82,11 @@ fn main() -> ExitCode {
             return prism_cli::fail(Fault::Usage.as_code(), EXIT_USAGE, &message, None);
         }
     }
+    run(settings)
+}
+
+/// Serves until it is asked to end, or fails.
+fn run(settings: Settings) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();

@@ -215,6 +215,18 @@ def powers():
     run("install -d -o 1000 annas; prismctl run --isolation none -- sh -ec \"touch $PWD/annas/x; chown 1000 $PWD/annas/x; setpriv --reuid 1000 true; ! mount -t tmpfs x /mnt\"")
 
 
+@check("an account's plain task has set-uid programs where sandboxes run too", OPEN and ROOT)
+def set_uid():
+    run("install -m 4755 /usr/bin/id /usr/local/bin/as-root")
+    run("cd /; setpriv --reuid 1000 env HOME=/ prismctl run --isolation none -- sh -c 'test $(/usr/local/bin/as-root -u) = 0'")
+
+
+@check("su works in a task where the machine's PAM is laid out as Red Hat's", OPEN and ROOT)
+def authselect():
+    run("mkdir /etc/authselect; mv /etc/pam.d/common-account /etc/authselect; ln -s /etc/authselect/common-account /etc/pam.d")
+    run("prismctl run --retries 0 -- su user -c id")
+
+
 @check("a folder of root's in an account's home is named", PLAIN and ROOT)
 def closed_home():
     run("install -d -o 1000 /home/dev; mkdir -p /home/dev/.local/share")

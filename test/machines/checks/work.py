@@ -74,7 +74,8 @@ def volume():
 @check("a mount beneath root's volume that maps no ids takes nothing from the rest", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
 def mount_beneath():
     run("mkdir -p project/cache; mkdir -m 700 project/own; touch project/own/file; mount -t tmpfs cache project/cache; touch project/cache/kept")
-    run("prismctl run --local --volume project:ro -- ls project/own/file project/cache/kept; ended=$?; umount project/cache; exit $ended")
+    run("prismctl run --local --volume project:ro -- ls project/own/file project/cache/kept")
+    run("mount -o remount,ro project/cache; prismctl run --local --volume project -- cp project/cache/kept project; ended=$?; umount project/cache; exit $ended")
 
 
 @check("an automount beneath a volume is mounted for a task", ROOT and KERNEL >= (5, 12), on="")

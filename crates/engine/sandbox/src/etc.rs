@@ -50,6 +50,7 @@ const SETTINGS: &[&str] = &[
     "X11",
     "adduser.conf",
     "alternatives",
+    "authselect",
     "bash.bashrc",
     "chromium.d",
     "crypto-policies",

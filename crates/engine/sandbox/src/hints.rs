@@ -42,6 +42,10 @@ const CHROOT: &str = "no sandbox can be made; this is a chroot, where the kernel
                       directory as containers do, by pivot_root (systemd-nspawn -D DIR); or run plain processes: `prismctl run` does, and a server \
                       with --allow-plain for jobs with `isolation: none`";
 
+/// What to do where the data is in a home whose key is in the keyring of the login.
+pub const NO_KEY: &str = "its data is encrypted with a key of this login (fscrypt v1), which sandboxes are not given: run with --isolation none, or \
+                          keep the data (XDG_STATE_HOME) and volumes elsewhere";
+
 /// What to do where no program may be run in the data directory.
 pub const ELSEWHERE: &str =
     "mount it with exec, or keep the data elsewhere (XDG_STATE_HOME, prismd --data-dir)";

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 /// Leaves room for what Python and browsers put behind it.
 const SHORT: usize = 44;
 
-/// Where the link of a run may be, which is known by the place of its logs. A read-only container may write only in the second.
-fn links(logs: &Path) -> [PathBuf; 2] {
+/// Where the link of a run may be, which is known by the place of its logs. A read-only container may write only in one of the later.
+fn links(logs: &Path) -> [PathBuf; 3] {
     let mut hasher = DefaultHasher::new();
     logs.hash(&mut hasher);
     let name = format!("prism-{:016x}", hasher.finish());
-    ["/tmp", "/dev/shm"].map(|dir| Path::new(dir).join(&name))
+    ["/tmp".into(), "/dev/shm".into(), std::env::temp_dir()].map(|dir: PathBuf| dir.join(&name))
 }
 
 /// The directory by a short path, or as it is where no link can be made.

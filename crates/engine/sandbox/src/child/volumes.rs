@@ -44,7 +44,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
             Err(refused) if ids.is_none() => return Err(refused).step(named),
             // One file system that maps no ids must not take them from the others.
             Err(_) => {
-                let beneath = mounted_beneath(&volume, &top);
+                let beneath = mounted_beneath(&volume, &top, launch);
                 for part in std::iter::once(volume).chain(beneath) {
                     sources.push(open_one_mount(part, ids)?);
                 }
@@ -55,18 +55,24 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
 }
 
 /// The mounts beneath a volume, upper ones first, each as a volume.
-fn mounted_beneath(volume: &Volume, top: &Path) -> Vec<Volume> {
+fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Vec<Volume> {
     let mut points = mounts::beneath(top).unwrap_or_default();
     points.sort();
     points.dedup();
     let part = |path: PathBuf| {
         // Another mount may cover it.
-        let opened = fs::metadata(&path);
+        let flags = rustix::fs::statvfs(&path).ok()?.f_flag;
+        let is_named_so = launch
+            .volumes()
+            .any(|other| other.read_only && other.path == path);
+        let read_only = volume.read_only
+            || is_named_so
+            || flags.contains(rustix::fs::StatVfsMountFlags::RDONLY);
         let at = volume.at.join(path.strip_prefix(top).ok()?);
-        opened.is_ok().then_some(Volume {
+        Some(Volume {
             path,
             at,
-            read_only: volume.read_only,
+            read_only,
         })
     };
     points.into_iter().filter_map(part).collect()
@@ -104,15 +110,12 @@ fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) ->
     let path = volume.path.display();
     let why = match refused.raw_os_error() {
         Some(libc::ENOSYS) => "before Linux 5.12",
-        _ => "on its kind of file system, on which this kernel maps no ids,",
+        _ => "this kernel maps no ids on its file system, so",
     };
     let (cannot, way) = match (volume.read_only, is_open_to_all(found)) {
         (true, true) => return Ok(()),
-        (true, false) => (
-            "read only what everybody may",
-            format!("open it (chmod -R o+rX {path})"),
-        ),
-        (false, _) => ("cannot write", format!("show it read-only ({path}:ro)")),
+        (true, false) => ("read only what everybody may", "open it (chmod -R o+rX)"),
+        (false, _) => ("cannot write", "show it read-only (:ro)"),
     };
     Err(format!(
         "show {path}: {why} tasks of root {cannot}: run this as an ordinary account or with `isolation: none`, or {way}"

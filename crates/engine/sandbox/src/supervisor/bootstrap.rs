@@ -28,11 +28,16 @@ pub struct Arguments {
     pub dir: PathBuf,
     /// How long to stay without a daemon and without runs.
     pub idle: Duration,
+    /// Whether no sandbox will be asked for.
+    only_plain: bool,
     /// Where to tell that it is ready, in the second stage.
     ready: Option<RawFd>,
     /// The real user and group, where this is root of a user namespace of ours.
     pub user: Option<(u32, u32)>,
 }
+
+/// The word after the idle time for a supervisor of plain programs.
+pub const ONLY_PLAIN: &str = "plain";
 
 impl Arguments {
     /// Reads what follows [`COMMAND`].
@@ -45,12 +50,15 @@ impl Arguments {
         // Only the directory may be no text.
         let mut args = args.map(|arg| arg.into_string().unwrap_or_default());
         let idle = args.next().map_or(Ok(30_000), |ms| ms.parse());
-        let ready = args.next().and_then(|fd| fd.parse().ok());
+        let third = args.next();
+        let only_plain = third.as_deref() == Some(ONLY_PLAIN);
+        let ready = third.and_then(|fd| fd.parse().ok());
         let number = |text: Option<String>| text.and_then(|t| t.parse().ok());
         let user = number(args.next()).zip(number(args.next()));
         Ok(Self {
             dir: dir.into(),
             idle: Duration::from_millis(idle.map_err(|_| usage())?),
+            only_plain,
             ready,
             user,
         })
@@ -176,6 +184,10 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     }
     if has_all && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);
+    }
+    if args.only_plain {
+        super::heir::appoint(proof)?;
+        return Ok(Some("it was started for plain processes only".to_owned()));
     }
     // Root without its capabilities may make a namespace, and then be nobody in it. There is no way back.
     let own = |pid: u32| slots::map_one(&pid.to_string(), (0, uid), (0, gid));
@@ -319,10 +331,10 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         process::ignore(signal);
     }
     child::keep_umask(creds::umask(0o077));
-    // Neither is needed to go on: fewer descriptors mean fewer runs, and programs may not use keyrings anyway.
+    // Neither is needed to go on: fewer descriptors mean fewer runs, and sandboxes may not use keyrings anyway.
     let _ = creds::raise_open_files();
-    let _ = process::new_session_keyring();
     if apart {
+        let _ = process::new_session_keyring();
         let slave = libc::MS_REC | libc::MS_SLAVE;
         mounts::mount("none", Path::new("/"), "none", slave, "")
             .map_err(|e| format!("keep mounts from reaching the host: {e}"))?;
@@ -337,7 +349,10 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         .append(true)
         .mode(0o600)
         .open(dir.join("supervisor.log"))
-        .map_err(|e| format!("open the supervisor's log: {e}"))?;
+        .map_err(|e| match e.raw_os_error() {
+            Some(libc::ENOKEY) => hints::NO_KEY.to_owned(),
+            _ => format!("open the supervisor's log: {e}"),
+        })?;
     for (number, file) in [(0, &null), (1, &null), (2, &log)] {
         stdio::place(file.as_fd(), number).map_err(|e| format!("place a stream: {e}"))?;
     }

@@ -49,6 +49,7 @@ mod unsaved;
 mod unseen;
 mod waiting;
 
+pub(crate) use bootstrap::ONLY_PLAIN;
 pub use found::supervised_directories;
 
 pub(crate) use bootstrap::COMMAND;

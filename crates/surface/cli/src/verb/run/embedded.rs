@@ -39,9 +39,11 @@ pub async fn start(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
+    let only_plain = submission.is_some_and(|sent| sent.spec.isolation == IsolationSpec::None);
     let embedded = prism_node::embed(EmbedConfig {
         data_dir: data.clone(),
         capacity,
+        only_plain,
     })
     .await
     .map_err(|e| {
@@ -65,6 +67,7 @@ pub async fn start(
         ));
     }
     let without = match embedded.plain {
+        _ if only_plain => None,
         PlainInstead::All => Some("no sandbox can be made here"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(
             "no sandbox with files on disk can be made where runs are kept (XDG_STATE_HOME names another place)",
@@ -72,8 +75,12 @@ pub async fn start(
         PlainInstead::WithDisk | PlainInstead::None => None,
     };
     if let Some(why) = without {
+        let but = match embedded.plain {
+            PlainInstead::WithDisk => " (sudo and the like with --isolation none only)",
+            _ => "",
+        };
         out.note(&format!(
-            "{why}, so this runs as plain processes, which may do all that you may; `prismctl doctor` says what would change that"
+            "{why}, so this runs as plain processes, which may do all that you may{but}; `prismctl doctor` says what would change that"
         ));
     }
     if without.is_some() || job.isolation == IsolationSpec::None {

@@ -238,6 +238,13 @@ def holes():
     assert "disk_exceeded" in run("XDG_STATE_HOME=/dev/shm/holes prismctl run --retries 0 --disk 10Mi -- truncate -s 8G image", status=1)
 
 
+@check("a state folder that is mounted noexec is named, whoever starts the program", PLAIN and ROOT)
+def noexec():
+    run("echo true > s.sh; chmod +x s.sh")
+    said = run("XDG_STATE_HOME=/dev/shm/noexec prismctl run --retries 0 --file s.sh -- python3 -c 'import subprocess; subprocess.run([\"./s.sh\"])'", status=1)
+    assert "mounted noexec" in said, said
+
+
 @check("limits of the shell are named, and no advice is given that they defeat", PLAIN and ROOT)
 def ulimits():
     said = run("ulimit -v 3000000 -t 900; prismctl run --retries 0 --memory 4Gi -- python3 -c 'bytearray(7 << 29)'", status=1)

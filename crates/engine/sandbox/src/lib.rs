@@ -52,6 +52,7 @@ pub use client::{Config, ProcessRuntime};
 pub use container::{goes_with_container, in_container};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
 pub use hints::has_user_unit;
+pub use hints::is_noexec;
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
 pub use private::drop_default_acl;
 pub use probe::probe;

@@ -37,7 +37,10 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
         };
         if !is_awaited || began.elapsed() > LONGEST {
             // It may have told just before it was looked for.
-            return target.map_or_else(|| globals.target(), |known| Ok(Some(known)));
+            return match target {
+                Some(known) if !prism_sandbox::in_container() => Ok(Some(known)),
+                _ => globals.target(),
+            };
         }
         std::thread::sleep(LOOK);
     }

@@ -30,6 +30,18 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
         let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
         note_missing_of(spec, is_plain, task.message.as_deref(), origin, out);
+        let is_denied = task
+            .message
+            .as_ref()
+            .is_some_and(|message| says(message, &["Permission denied"]));
+        if is_plain
+            && is_denied
+            && server.is_embedded
+            && let Some(state) =
+                crate::dirs::state().filter(|state| prism_sandbox::is_noexec(state))
+        {
+            out.note(&format!("no program that a task brings or makes can run in {}, which is mounted noexec: XDG_STATE_HOME names another place", state.display()));
+        }
         let is_bus_error = task.signal == Some(rustix::process::Signal::BUS.as_raw())
             || task
                 .message

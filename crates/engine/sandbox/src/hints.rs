@@ -143,6 +143,10 @@ fn forbidden_namespace() -> Option<String> {
 pub fn of_namespace(error: &std::io::Error) -> String {
     match forbidden_namespace().filter(|_| error.kind() == std::io::ErrorKind::StorageFull) {
         Some(setting) => format!("{setting} is 0"),
+        // Within a new user namespace the settings are its own.
+        None if error.kind() == std::io::ErrorKind::StorageFull => {
+            "no more are allowed (user.max_*_namespaces)".to_owned()
+        }
         None => error.to_string(),
     }
 }

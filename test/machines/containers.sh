@@ -144,9 +144,9 @@ verdict "a server offers the disk that has become free" timeout 120 docker run -
     prismctl job submit --name wide --isolation none --disk 250Mi -- true; rm /var/lib/prism/large; prismctl job wait wide'
 verdict "a command whose output waits for a full disk says so, and can be left" timeout 120 docker run --rm --network none --security-opt seccomp=unconfined \
     --tmpfs /var/lib/prism:size=200m,exec prism-checks:image sh -ec 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
-    prismctl sandbox create --name a --disk 10Mi; cat /dev/zero > /var/lib/prism/large || true
+    prismctl sandbox create --name a --disk 10Mi; cat /dev/zero 2>&1 > /var/lib/prism/large | grep "No space left"
     prismctl sandbox exec a -- echo hello 2> /tmp/said & until grep "is full" /tmp/said; do sleep 0.2; done
-    kill $!; wait $! || grep "waits for room" /tmp/said'
+    kill $!; if wait $!; then exit 1; fi; grep "waits for room" /tmp/said'
 verdict "what covers /proc is named where no flag helps" docker run --rm --network none --security-opt seccomp=unconfined \
     --security-opt systempaths=unconfined -v /proc/uptime:/proc/uptime:ro prism-checks:image sh -c 'prismctl doctor | grep "no flag.*/proc/uptime"'
 hardened > /dev/null 2>&1

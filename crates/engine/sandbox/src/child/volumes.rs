@@ -44,7 +44,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
             Err(refused) if ids.is_none() => return Err(refused).step(named),
             // One file system that maps no ids must not take them from the others.
             Err(_) => {
-                let beneath = mounted_beneath(&volume, &top, launch);
+                let beneath = mounted_beneath(&volume, &top, launch)?;
                 for part in std::iter::once(volume).chain(beneath) {
                     sources.push(open_one_mount(part, ids)?);
                 }
@@ -55,27 +55,31 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
 }
 
 /// The mounts beneath a volume, upper ones first, each as a volume.
-fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Vec<Volume> {
-    let mut points = mounts::beneath(top).unwrap_or_default();
+fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Volume>> {
+    let mut points = mounts::beneath(top).step(format_args!("show {}", top.display()))?;
     points.sort();
     points.dedup();
-    let part = |path: PathBuf| {
-        // Another mount may cover it.
-        let flags = rustix::fs::statvfs(&path).ok()?.f_flag;
+    let mut parts = Vec::new();
+    for path in points {
+        let flags = match rustix::fs::statvfs(&path).map_err(io::Error::from) {
+            // Another mount covers it. One that is left out for another error would look like an empty folder.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+            found => found.step(format_args!("show {}", path.display()))?.f_flag,
+        };
         let is_named_so = launch
             .volumes()
             .any(|other| other.read_only && other.path == path);
         let read_only = volume.read_only
             || is_named_so
             || flags.contains(rustix::fs::StatVfsMountFlags::RDONLY);
-        let at = volume.at.join(path.strip_prefix(top).ok()?);
-        Some(Volume {
+        let at = volume.at.join(path.strip_prefix(top).unwrap_or(&path));
+        parts.push(Volume {
             path,
             at,
             read_only,
-        })
-    };
-    points.into_iter().filter_map(part).collect()
+        });
+    }
+    Ok(parts)
 }
 
 fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {

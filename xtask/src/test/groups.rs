@@ -156,7 +156,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "machines",
-        about: "the package on Debian 11, 12 and 13: installed, used by root and by an account, and removed",
+        about: "the package on Debian 11, 12 and 13: installed, used by root and by an account, and removed (on 13, or with --long)",
         needs_build: true,
         lane: Lane::First,
         run: machines::run,

@@ -141,13 +141,9 @@ fn forbidden_namespace() -> Option<String> {
 
 /// Why a namespace was not made. The kernel says "no space" of a limit on their number.
 pub fn of_namespace(error: &std::io::Error) -> String {
-    match forbidden_namespace().filter(|_| error.kind() == std::io::ErrorKind::StorageFull) {
-        Some(setting) => format!("{setting} is 0"),
-        // Within a new user namespace the settings are its own.
-        None if error.kind() == std::io::ErrorKind::StorageFull => {
-            "no more are allowed (user.max_*_namespaces)".to_owned()
-        }
-        None => error.to_string(),
+    match error.kind() {
+        std::io::ErrorKind::StorageFull => "no more are allowed (user.max_*_namespaces)".to_owned(),
+        _ => error.to_string(),
     }
 }
 

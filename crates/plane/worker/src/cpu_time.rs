@@ -1,9 +1,10 @@
 //! How long this node's processors were busy: the machine's, or the share of them that its container is limited to.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::own_cgroups::group_of_v1;
 
 /// The time that was used and the time that there was, in one unit and since some start.
 pub(crate) fn now() -> Option<(u64, u64)> {
@@ -12,20 +13,6 @@ pub(crate) fn now() -> Option<(u64, u64)> {
 
 fn read(name: &str) -> String {
     fs::read_to_string(format!("/sys/fs/cgroup/{name}")).unwrap_or_default()
-}
-
-/// This process's group of a controller of cgroup v1. Most containers see only that, as the root; some see the whole tree.
-pub(crate) fn group_of_v1(controller: &str) -> PathBuf {
-    let root = Path::new("/sys/fs/cgroup").join(controller);
-    let all = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = all.lines().find_map(|line| {
-        let (controllers, way) = line.split_once(':')?.1.split_once(":/")?;
-        controllers
-            .split(',')
-            .any(|name| name == controller)
-            .then(|| root.join(way))
-    });
-    own.filter(|dir| dir.is_dir()).unwrap_or(root)
 }
 
 fn read_v1(controller: &str, name: &str) -> String {

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 
 use crate::PlainInstead;
 use crate::cpu_time::{self, quota_in};
+use crate::own_cgroups;
 
 /// What this machine is.
 pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) -> NodeFacts {
@@ -128,14 +129,14 @@ fn of_container() -> Option<(u64, u64)> {
             number(limit)?.min(above.unwrap_or(u64::MAX)),
         ))
     };
-    let groups = own_groups();
+    let groups = own_cgroups::groups_of_v2();
     let limited = groups
         .iter()
         .flat_map(|dir| ["memory.max", "memory.high"].map(|limit| of(dir, limit, "memory.current")))
         .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-        of(&cpu_time::group_of_v1("memory"), limit, used)
+        of(&own_cgroups::group_of_v1("memory"), limit, used)
     })
 }
 
@@ -149,27 +150,11 @@ fn cache_in(stat: &str) -> u64 {
         .sum()
 }
 
-/// The groups of cgroup v2 from the root down to that of this process.
-fn own_groups() -> Vec<PathBuf> {
-    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let way = own.lines().find_map(|line| line.strip_prefix("0::/"));
-    let mut at = PathBuf::from("/sys/fs/cgroup");
-    let mut groups = vec![at.clone()];
-    for part in way.unwrap_or_default().split('/') {
-        if part.is_empty() || part == ".." {
-            break;
-        }
-        at.push(part);
-        groups.push(at.clone());
-    }
-    groups
-}
-
 /// Thousandths of a processor that this process may use. The standard library rounds a quota of 1.5 down to 1.
 fn milli_cpus() -> u32 {
     let whole = cpus().saturating_mul(1000);
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
-    let texts = own_groups()
+    let texts = own_cgroups::groups_of_v2()
         .into_iter()
         .map(|dir| read(dir.join("cpu.max")))
         .chain([cpu_time::quota_of_v1()]);

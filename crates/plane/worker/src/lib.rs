@@ -19,6 +19,7 @@ mod lease;
 mod logs;
 mod metrics;
 mod outcome;
+mod own_cgroups;
 mod queue;
 mod replaced;
 mod retention;

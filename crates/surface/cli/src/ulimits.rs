@@ -36,7 +36,7 @@ fn is_in_sandbox() -> bool {
 }
 
 /// Whether a process that is started from here cannot have so much memory.
-pub fn deny(memory: u64) -> bool {
+pub fn allow_less_than(memory: u64) -> bool {
     [Resource::As, Resource::Data].into_iter().any(|resource| {
         getrlimit(resource)
             .current

@@ -368,7 +368,7 @@ impl Supervisor {
             match alarm {
                 // What a program that was in time has left has a limit of its own.
                 Alarm::Timeout if self.run(index).is_some_and(|run| run.left.is_some()) => {}
-                Alarm::Timeout if self.is_given_time(index) => {}
+                Alarm::Timeout if self.postpone_timeout(index) => {}
                 Alarm::Timeout => {
                     let grace = self.run(index).map_or(GRACE, |run| run.grace);
                     // What was killed for memory before may be all that it has waited for since.

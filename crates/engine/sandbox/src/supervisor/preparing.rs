@@ -34,7 +34,7 @@ impl Supervisor {
     }
 
     /// Sets the alarm of its time limit again, if not all of that time was its own; whether so.
-    pub(super) fn is_given_time(&mut self, index: usize) -> bool {
+    pub(super) fn postpone_timeout(&mut self, index: usize) -> bool {
         let Some(run) = self.task_with_given_files(index) else {
             return false;
         };

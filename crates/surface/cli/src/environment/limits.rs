@@ -5,10 +5,10 @@ use prism_spec::JobSpec;
 use super::words::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
 use crate::output::{Out, human};
 
-/// Names the limit that its last words speak of.
-pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, out: &Out) {
+/// Names the limit that its last words speak of. Those of this shell count only if it `ran_here`, without a server.
+pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bool, out: &Out) {
     let said = |list| message.is_some_and(|message| says(message, list));
-    if said(NO_MEMORY) && crate::ulimits::deny(spec.resources.memory.0) {
+    if said(NO_MEMORY) && ran_here && crate::ulimits::allow_less_than(spec.resources.memory.0) {
         out.note("a task that is started from this shell has less memory than the job asks for: see ulimit -v and -d");
     } else if said(NO_MEMORY) {
         out.note(&format!(

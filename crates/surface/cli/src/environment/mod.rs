@@ -2,6 +2,7 @@
 
 mod installed;
 mod limits;
+mod plain;
 mod sandbox;
 mod shell;
 mod words;
@@ -17,7 +18,7 @@ use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{IN_PROJECT, NO_MODULE, NO_SOCKET, says};
+use words::{IN_PROJECT, NO_MODULE, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -29,25 +30,11 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
         let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
-        note_missing_of(spec, is_plain, task.message.as_deref(), origin, out);
-        let is_denied = task
-            .message
-            .as_ref()
-            .is_some_and(|message| says(message, &["Permission denied"]));
-        if is_plain
-            && is_denied
-            && server.is_embedded
-            && let Some(state) =
-                crate::dirs::state().filter(|state| prism_sandbox::is_noexec(state))
-        {
-            out.note(&format!("no program that a task brings or makes can run in {}, which is mounted noexec: XDG_STATE_HOME names another place", state.display()));
-        }
-        let is_bus_error = task.signal == Some(rustix::process::Signal::BUS.as_raw())
-            || task
-                .message
-                .is_some_and(|message| says(&message, &["bus error", "Bus error"]));
-        if is_plain && is_bus_error && prism_sandbox::in_container() {
-            out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+        let message = task.message.as_deref();
+        limits::note_of_limits(spec, message, server.is_embedded, out);
+        note_missing_of(spec, is_plain, message, origin, out);
+        if is_plain {
+            plain::note_of_plain(&task, server.is_embedded, out);
         }
     }
 }
@@ -73,7 +60,6 @@ fn note_missing_of(
             "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits"
         ));
     }
-    limits::note_of_limits(spec, message, out);
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(
             "a task has no variables of your shell: pass it on with --env {name}"
@@ -99,12 +85,6 @@ fn note_missing_of(
         out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
     }
     note_of_shell(spec, message, out);
-    if is_plain && said(&["Permission denied"]) && said(&["/tmp/prism-"]) {
-        out.note("if the program has become another user: a plain task's own folders are closed to those; work in /tmp, and add --env TMPDIR=/tmp");
-    }
-    if is_plain && said(NO_SOCKET) {
-        out.note("a plain task's directory and home have too long a path for sockets: make them in $TMPDIR, or begin its script with HOME=$TMPDIR");
-    }
     if !is_plain {
         note_of_sandbox(spec, message, out);
     }

@@ -63,8 +63,8 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     let target = server.target();
     let is_own = !target.named && crate::context::answers_here(&target.api);
     // An image is of a server, and needs a sandbox here too.
-    let runs_plain = spec.isolation == IsolationSpec::Sandbox && spec.image == ImageRef::Host;
-    if (target.may_be_gone() || is_own) && runs_plain {
+    let can_run_plain = spec.isolation == IsolationSpec::Sandbox && spec.image == ImageRef::Host;
+    if (target.may_be_gone() || is_own) && can_run_plain {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
         if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
             out.note("the server of this machine can make no sandboxes; running here instead");

@@ -31,6 +31,8 @@ pub struct Template {
     pub shares_proc: bool,
     /// What the host's programs were when it was made; nothing where no sandbox can be.
     pub of: Option<Stamp>,
+    /// Tells it from the supervisor's others. What it is `of` does not: the host may be again as it was.
+    pub number: u64,
 }
 
 /// What a template is made with.
@@ -42,8 +44,8 @@ pub struct Plan<'a> {
     pub user: bool,
     /// How files become a sandbox's own.
     pub owners: Owners,
-    /// Whether sandboxes live that were made from an earlier one.
-    pub others_live: bool,
+    /// How many this supervisor has made before.
+    pub number: u64,
 }
 
 impl Plan<'_> {
@@ -55,9 +57,25 @@ impl Plan<'_> {
     /// The skeleton's place on disk, if it has to be there.
     fn skeleton(&self) -> Option<PathBuf> {
         let on_disk = self.owners == Owners::Shown { in_memory: false };
-        on_disk.then(|| self.home.join("skeleton"))
+        on_disk.then(|| self.home.join(format!("{SKELETON}-{}", self.number)))
+    }
+
+    /// Removes the skeletons of all other templates, of which no sandbox may live.
+    pub fn remove_others(&self) {
+        for entry in fs::read_dir(self.home).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            if name.as_encoded_bytes().starts_with(SKELETON.as_bytes())
+                && Some(entry.path()) != self.skeleton()
+            {
+                let _tried_again_with_the_next =
+                    fs::File::open(self.home).and_then(|home| remove_tree(home, &name));
+            }
+        }
     }
 }
+
+/// How the names of skeletons on disk begin.
+const SKELETON: &str = "skeleton";
 
 /// Most read-only layers that one root may have.
 pub const MAX_LAYERS: usize = 128;
@@ -107,6 +125,7 @@ impl Template {
             owners: Owners::Same,
             shares_proc: false,
             of: None,
+            number: 0,
         })
     }
 
@@ -167,6 +186,7 @@ impl Template {
                     owners: plan.owners,
                     shares_proc,
                     of,
+                    number: plan.number,
                 })
             }
         }
@@ -324,21 +344,9 @@ fn skeleton_at(plan: &Plan<'_>, at: &Path) -> io::Result<()> {
             Owners::Same | Owners::Shown { .. } => Ok(()),
         };
     };
-    // The host may have changed since the last one was made, which living sandboxes still have beneath them.
-    if plan.others_live {
-        // Each is made by a process of its own.
-        let aside = format!("skeleton-{}", std::process::id());
-        fs::rename(&dir, plan.home.join(aside))?;
-    } else {
-        for entry in fs::read_dir(plan.home)?.flatten() {
-            if entry
-                .file_name()
-                .as_encoded_bytes()
-                .starts_with(b"skeleton")
-            {
-                remove_tree(fs::File::open(plan.home)?, &entry.file_name())?;
-            }
-        }
+    // That of an earlier supervisor, or of an attempt that failed.
+    if let Some(name) = dir.file_name().filter(|_| dir.exists()) {
+        remove_tree(fs::File::open(plan.home)?, name)?;
     }
     fs::create_dir(&dir)?;
     skeleton(&dir)?;

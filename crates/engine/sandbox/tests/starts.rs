@@ -196,6 +196,40 @@ fn killed_makers_lose_only_what_they_had_not_made() {
     assert_eq!(node.supervisor(), supervisor);
 }
 
+/// The host is again as it was after an unmount; what was made of it back then is outdated still, and may be removed.
+fn no_maker_of_an_earlier_template_is_used() {
+    if !is_root() {
+        return;
+    }
+    let node = Node::new();
+    let mut count = 0;
+    let mut look = |script: &str| {
+        count += 1;
+        let name = format!("t{count}");
+        let report = node.run(node.task(&name, Sandboxed, script));
+        assert_eq!(report.cause, StopCause::None, "{report:?}");
+        node.stdout(&name)
+    };
+    look("true");
+    std::fs::write(node.dir.join("settings"), "new\n").unwrap();
+    for (change, seen) in [
+        (
+            "mount --bind settings /etc/login.defs && mount -t tmpfs x /usr/src && touch /usr/src/mark",
+            "/usr/src/mark\n",
+        ),
+        ("umount /usr/src", ""),
+    ] {
+        // Nobody else has the supervisor's mounts.
+        let changed = std::process::Command::new("nsenter")
+            .args(["-m", "-t", &node.supervisor().to_string(), "sh", "-c"])
+            .arg(format!("cd {} && {change}", node.dir.display()))
+            .status();
+        assert!(changed.unwrap().success());
+        assert!((0..10_000).any(|_| look("ls /usr/src/mark") == seen));
+    }
+    assert_eq!(look("head -1 /etc/login.defs"), "new\n");
+}
+
 /// A maker is not larger after thousands of orders, and its descriptors are those that it began with.
 fn makers_keep_nothing() {
     if !is_root() {
@@ -411,6 +445,10 @@ fn main() {
             (
                 "killed_makers_lose_only_what_they_had_not_made",
                 killed_makers_lose_only_what_they_had_not_made,
+            ),
+            (
+                "no_maker_of_an_earlier_template_is_used",
+                no_maker_of_an_earlier_template_is_used,
             ),
             ("makers_keep_nothing", makers_keep_nothing),
             (

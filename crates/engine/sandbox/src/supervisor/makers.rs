@@ -12,7 +12,6 @@ use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, socketpair};
 use super::run::{Kind, Phase, Run};
 use super::state::{Alarm, MAX_RUNS, Supervisor};
 use crate::child::Stdio;
-use crate::etc::Stamp;
 use crate::maker::{self, Brought, Tools, Work};
 
 /// Most makers. Each has a record of the table, after those of the runs.
@@ -31,8 +30,8 @@ struct Maker {
     socket: OwnedFd,
     /// Its last order.
     order: Option<(usize, RunId)>,
-    /// The template that it has.
-    of: Option<Stamp>,
+    /// The number of the template that it has.
+    template: u64,
 }
 
 /// All of them.
@@ -90,7 +89,7 @@ impl Supervisor {
         let free = |n: &usize| {
             let record = &self.table[MAX_RUNS + n];
             let maker = self.makers.list[*n].as_ref();
-            maker.is_some_and(|maker| maker.of == self.template.of)
+            maker.is_some_and(|maker| maker.template == self.template.number)
                 && matches!(record.state(), State::Running(_))
         };
         if let Some(n) = (0..self.makers.list.len()).find(free) {
@@ -124,7 +123,7 @@ impl Supervisor {
                 pid,
                 socket: ours,
                 order: None,
-                of: self.template.of,
+                template: self.template.number,
             }),
             Fork::Child => {
                 drop(ours);
@@ -152,7 +151,7 @@ impl Supervisor {
             let all = self.makers.list.iter().enumerate();
             let live = all.filter_map(|(n, maker)| Some((n, maker.as_ref()?)));
             let mut live: Vec<_> = live.collect();
-            live.sort_by_key(|(_, maker)| maker.of != self.template.of);
+            live.sort_by_key(|(_, maker)| maker.template != self.template.number);
             for (n, maker) in live.into_iter().skip(1) {
                 // No longer free, whatever it said last.
                 self.table[MAX_RUNS + n].reset();

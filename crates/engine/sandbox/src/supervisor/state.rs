@@ -197,8 +197,9 @@ fn parts(
         home: &home.dir,
         user,
         owners,
-        others_live: false,
+        number: 0,
     };
+    plan.remove_others();
     let template = Template::make(proof, &plan)?;
     Ok((slots, template))
 }
@@ -213,10 +214,15 @@ impl Supervisor {
             home: &self.home.dir,
             user: self.user.is_some(),
             owners: self.template.owners,
-            others_live: !self.by_id.is_empty(),
+            number: self.template.number + 1,
         };
         match Template::make(self.proof, &plan) {
-            Ok(template) => self.template = template,
+            Ok(template) => {
+                self.template = template;
+                if self.by_id.is_empty() {
+                    plan.remove_others();
+                }
+            }
             Err(why) => {
                 super::say(&format!(
                     "sandboxes go on with the programs of before: {why}"

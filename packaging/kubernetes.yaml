@@ -105,13 +105,14 @@ spec:
         - name: prismd
           image: prism
           imagePullPolicy: IfNotPresent
-          # A node's name may have dots and 253 letters; a machine's name here has no dots, and 63.
+          # A node's name may have dots and 253 letters; a machine's name here has no dots, and 63, and is not the server's.
           command:
             - sh
             - -c
             - |
               name=$(echo "$NODE" | tr . -)
               [ ${#name} -le 63 ] || name=$(echo "$name" | cut -c 1-54)-$(echo "$NODE" | sha256sum | cut -c 1-8)
+              [ "$name" != server-0 ] || name=server-0-worker
               exec sh /usr/share/prism/container-entrypoint --name="$name" "$@"
             - sh
           env:

@@ -23,12 +23,8 @@ pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let private = (settings.allow_plain && has_private_tmp()).then_some(
         "warning: under PrivateTmp= each restart of this service takes /tmp away from plain tasks, later ones too: leave it out, stop the service, and run prismd end",
     );
-    let has_all_ids = rustix::process::geteuid().is_root() && !prism_sandbox::in_container();
-    let mapped = (settings.allow_plain && settings.mode != Mode::Dev && lacking != PlainInstead::All && !has_all_ids).then_some(
-        "plain tasks may be in a user namespace here, without sudo, chgrp and raw sockets, and see other owners as 65534; those of prismctl run --local --isolation none are not",
-    );
     let end = after_stop(settings);
-    let lines: Vec<&str> = [cannot, logout, nameless, private, mapped, Some(&end)]
+    let lines: Vec<&str> = [cannot, logout, nameless, private, Some(&end)]
         .into_iter()
         .flatten()
         .collect();

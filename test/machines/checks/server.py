@@ -30,7 +30,7 @@ def scratch():
 def start():
     run("prismctl context add lab --api http://127.0.0.1:9")
     assert "sudo systemctl start" in " ".join(run("prismctl --timeout 1s job ls", status=None).split()), "whom it is told to start"
-    run("systemctl --user enable --now prismd")
+    run("systemctl --user set-environment PRISM_ALLOW_PLAIN=true && systemctl --user enable --now prismd")
     run("grep 'current = \"lab\"' ~/.config/prism/contexts.toml && prismctl context use local && prismctl context rm lab")
     run("prismctl info")
 
@@ -242,6 +242,13 @@ def restart():
     same(run("prismctl job logs survivor --task 0").splitlines(), lines, "what it printed")
     same(inside("cat kept.txt", "kept"), "here\n", "the sandbox's file")
     run("prismctl sandbox rm kept")
+
+
+@check("after that a plain task of an account has its limits, and sees who owns the machine's files", not ROOT, on="trixie-anna")
+def plain():
+    submit("plain", ["sh", "-c", "stat -c %u /; cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max"], isolation="none", resources=SMALL)
+    same(result("plain")["status"], "COMPLETED", "status")
+    same(run("prismctl job logs plain --task 0").split(), ["0", str(64 << 20)], "the owner of / and its memory")
 
 
 @check("doctor tells why the service does not start", ROOT, on="bullseye-root")

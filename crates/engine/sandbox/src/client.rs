@@ -39,8 +39,6 @@ pub struct Config {
     pub stay: Stay,
     /// Whether it is only to be ended, wherever it began.
     pub only_ends: bool,
-    /// Whether it is for plain programs only. It makes no user namespace then, in which they would lack some of their account's rights.
-    pub only_plain: bool,
 }
 
 impl std::fmt::Debug for Config {
@@ -60,7 +58,6 @@ impl Config {
             idle_exit: Duration::from_secs(30),
             stay: Stay::Login,
             only_ends: false,
-            only_plain: false,
         }
     }
 }
@@ -73,17 +70,10 @@ const ENDS_WITHIN: u32 = 1_000;
 
 type Waiting = HashMap<u64, SyncSender<Result<Answer, RuntimeError>>>;
 
-/// How a supervisor is started where there is none.
-#[derive(Clone, Copy)]
-struct Start {
-    idle: Duration,
-    stay: Stay,
-    only_plain: bool,
-}
-
 struct Shared {
     dir: PathBuf,
-    start: Start,
+    idle: Duration,
+    stay: Stay,
     sink: EventSink,
     writer: Mutex<Option<UnixStream>>,
     waiting: Mutex<Waiting>,
@@ -127,7 +117,7 @@ pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
 }
 
 /// Starts a supervisor and waits until it is ready (or there is one already).
-fn start(dir: &Path, how: Start) -> Result<(), RuntimeError> {
+fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
     if let Some(why) = hints::no_own_program() {
         return Err(RuntimeError::Unsupported(why.to_owned()));
     }
@@ -135,15 +125,14 @@ fn start(dir: &Path, how: Start) -> Result<(), RuntimeError> {
         command
             .arg("supervise")
             .arg(dir)
-            .arg(how.idle.as_millis().to_string())
-            .args(how.only_plain.then_some(crate::supervisor::ONLY_PLAIN))
+            .arg(idle.as_millis().to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
         crate::reaper::adopting(|| command.output())
     };
     // Where the user manager is of no help, it goes without control groups, and says so.
-    let helped = login::under_user_manager(how.stay).and_then(|command| begin(command).ok());
+    let helped = login::under_user_manager(stay).and_then(|command| begin(command).ok());
     if helped.is_some_and(|output| output.status.success()) {
         return Ok(());
     }
@@ -167,14 +156,14 @@ struct Connected {
     lost: bool,
 }
 
-fn connect(dir: &Path, how: Start) -> Result<Connected, RuntimeError> {
+fn connect(dir: &Path, idle: Duration, stay: Stay) -> Result<Connected, RuntimeError> {
     const ATTEMPTS: u32 = 5;
     let mut last = unavailable("no attempt was made");
     for _ in 0..ATTEMPTS {
         let socket = match dial(dir) {
             Ok(socket) => socket,
             Err(_) => {
-                start(dir, how)?;
+                start(dir, idle, stay)?;
                 match dial(dir) {
                     Ok(socket) => socket,
                     Err(e) => {
@@ -258,15 +247,11 @@ impl ProcessRuntime {
         if !config.only_ends {
             leave_old_place(&config.dir)?;
         }
-        let start = Start {
-            idle: config.idle_exit,
-            stay: config.stay,
-            only_plain: config.only_plain,
-        };
-        let connected = connect(&config.dir, start)?;
+        let connected = connect(&config.dir, config.idle_exit, config.stay)?;
         let shared = Arc::new(Shared {
             dir: config.dir,
-            start,
+            idle: config.idle_exit,
+            stay: config.stay,
             sink: config.sink,
             writer: Mutex::new(None),
             waiting: Mutex::new(HashMap::new()),
@@ -401,7 +386,7 @@ impl Shared {
         const LONGEST: Duration = Duration::from_secs(5);
         let mut pause = FIRST;
         while !self.closed.load(Ordering::Acquire) {
-            if let Ok(connected) = connect(&self.dir, self.start)
+            if let Ok(connected) = connect(&self.dir, self.idle, self.stay)
                 && let Ok(reader) = self.take_up(&connected)
             {
                 // Told when it can be asked: who hears of it wants to know what is left.

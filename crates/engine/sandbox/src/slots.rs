@@ -357,14 +357,6 @@ fn map_child(pid: u32, [users, groups]: &[String; 2]) -> io::Result<()> {
     fs::write(format!("/proc/{pid}/gid_map"), groups)
 }
 
-/// Maps root of the parent namespace to `uid` and `gid` in this new one.
-///
-/// # Errors
-/// The kernel's.
-pub fn map_self(uid: u32, gid: u32) -> io::Result<()> {
-    map_own(uid, 0, gid, 0)
-}
-
 /// Maps one outer user and group into this new user namespace.
 ///
 /// # Errors

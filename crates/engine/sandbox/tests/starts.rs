@@ -196,6 +196,61 @@ fn killed_makers_lose_only_what_they_had_not_made() {
     assert_eq!(node.supervisor(), supervisor);
 }
 
+/// Also where sandboxes are made in a user namespace, in which it would have no `sudo` and see root's files as nobody's.
+fn a_plain_program_is_in_the_namespaces_of_its_account() {
+    let node = Node::new();
+    let mut launch = node.task(
+        "p",
+        Plain,
+        "readlink /proc/self/ns/user; stat -c %u /; wc -c < large",
+    );
+    launch.files.push(InlineFile {
+        path: "large".into(),
+        mode: 0o644,
+        content: vec![b'x'; 3_000_000].into(),
+    });
+    node.run(launch);
+    let own = std::fs::read_link("/proc/self/ns/user").unwrap();
+    assert_eq!(node.stdout("p"), format!("{}\n0\n3000000\n", own.display()));
+}
+
+fn a_killed_launcher_is_named_and_takes_nothing_with_it() {
+    if is_root() {
+        return;
+    }
+    let node = Node::new();
+    let waits = node.task("waits", Plain, "until test -e go; do sleep 0.02; done");
+    node.rt().launch(vec![waits]).unwrap();
+    node.wait_start(&id("waits"));
+    let supervisor = node.supervisor();
+    let children =
+        std::fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children"));
+    let is_it = |pid: &&str| {
+        std::fs::read(format!("/proc/{pid}/cmdline"))
+            .is_ok_and(|line| line.ends_with(b"--launcher\0"))
+    };
+    let launcher = children
+        .unwrap()
+        .split(' ')
+        .find(is_it)
+        .unwrap()
+        .parse()
+        .unwrap();
+    kill(launcher);
+    while is_alive(launcher) {
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    assert_eq!(
+        node.run(node.task("s", Sandboxed, "true")).exit,
+        ExitStatus::Code(0)
+    );
+    let report = node.run(node.task("late", Plain, "true"));
+    assert_eq!(report.cause, StopCause::StartFailed, "{report:?}");
+    assert!(report.detail.contains("prismd end"), "{report:?}");
+    std::fs::write(node.dir.join("plain/go"), "").unwrap();
+    assert_eq!(node.wait_exit(&id("waits")).exit, ExitStatus::Code(0));
+}
+
 /// The host is again as it was after an unmount; what was made of it back then is outdated still, and may be removed.
 fn no_maker_of_an_earlier_template_is_used() {
     if !is_root() {
@@ -449,6 +504,14 @@ fn main() {
             (
                 "no_maker_of_an_earlier_template_is_used",
                 no_maker_of_an_earlier_template_is_used,
+            ),
+            (
+                "a_plain_program_is_in_the_namespaces_of_its_account",
+                a_plain_program_is_in_the_namespaces_of_its_account,
+            ),
+            (
+                "a_killed_launcher_is_named_and_takes_nothing_with_it",
+                a_killed_launcher_is_named_and_takes_nothing_with_it,
             ),
             ("makers_keep_nothing", makers_keep_nothing),
             (

@@ -69,7 +69,7 @@ pub enum Fork {
     Parent(u32),
 }
 
-/// Forks with the namespace flags `flags` (`CLONE_NEW*`), on cgroup v2 straight into `cgroup`.
+/// Forks with `flags` (`CLONE_NEW*`, or `CLONE_PARENT`), on cgroup v2 straight into `cgroup`.
 ///
 /// # Errors
 /// The kernel's, such as EPERM for namespaces or EAGAIN at a process limit.
@@ -77,7 +77,10 @@ pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) ->
     // SAFETY: clone_args is plain data for which all zeroes means "nothing asked for".
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     args.flags = flags;
-    args.exit_signal = libc::SIGCHLD as u64;
+    // A sibling has that of this process, and the kernel wants none named.
+    if flags & libc::CLONE_PARENT as u64 == 0 {
+        args.exit_signal = libc::SIGCHLD as u64;
+    }
     if let Some(fd) = cgroup {
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = fd.as_raw_fd() as u64;

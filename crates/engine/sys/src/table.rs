@@ -2,8 +2,11 @@
 //! pipe each. Only code of ours maps it; a program that is exec'd loses it.
 
 use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
+use rustix::fs::{MemfdFlags, SealFlags};
+use rustix::process::{Resource, getrlimit};
 use rustix::thread::futex;
 
 /// Bytes of a failure text that are kept.
@@ -205,22 +208,60 @@ impl Entry {
 /// # Errors
 /// The kernel's.
 pub fn map(count: usize) -> io::Result<&'static [Entry]> {
-    let bytes = count * std::mem::size_of::<Entry>();
-    // SAFETY: an anonymous mapping at an address of the kernel's choice.
+    map_from(count, libc::MAP_ANONYMOUS, -1)
+}
+
+/// Makes `count` records for processes that are no forks of each other; see [`map_file`].
+///
+/// # Errors
+/// The kernel's, or a limit on the size of files that is too low.
+pub fn file(count: usize) -> io::Result<OwnedFd> {
+    let bytes = (count * size_of::<Entry>()) as u64;
+    // The kernel would answer with a signal.
+    if getrlimit(Resource::Fsize)
+        .current
+        .is_some_and(|most| most < bytes)
+    {
+        let why =
+            format!("it takes a limit on the size of files (ulimit -f) of {bytes} bytes or more");
+        return Err(io::Error::other(why));
+    }
+    let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
+    let file = rustix::fs::memfd_create("prism-table", flags)?;
+    rustix::fs::ftruncate(&file, bytes)?;
+    rustix::fs::fcntl_add_seals(&file, SealFlags::SHRINK)?;
+    Ok(file)
+}
+
+/// Maps the records of a [`file`] for the life of this process.
+///
+/// # Errors
+/// The kernel's; EINVAL for a file that could shrink beneath them.
+pub fn map_file(file: BorrowedFd<'_>) -> io::Result<&'static [Entry]> {
+    if !rustix::fs::fcntl_get_seals(file)?.contains(SealFlags::SHRINK) {
+        return Err(io::Error::from_raw_os_error(libc::EINVAL));
+    }
+    let bytes = usize::try_from(rustix::fs::fstat(file)?.st_size).map_err(io::Error::other)?;
+    map_from(bytes / size_of::<Entry>(), 0, file.as_raw_fd())
+}
+
+fn map_from(count: usize, kind: i32, fd: i32) -> io::Result<&'static [Entry]> {
+    let bytes = count * size_of::<Entry>();
+    // SAFETY: a new mapping at an address of the kernel's choice.
     let at = unsafe {
         libc::mmap(
             std::ptr::null_mut(),
             bytes,
             libc::PROT_READ | libc::PROT_WRITE,
-            libc::MAP_SHARED | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
-            -1,
+            libc::MAP_SHARED | libc::MAP_NORESERVE | kind,
+            fd,
             0,
         )
     };
     if at == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the mapping is page-aligned, holds `count` records, is never unmapped, and all zeroes is a valid Entry; every
+    // SAFETY: the mapping is page-aligned, holds `count` records, is never unmapped, and any bytes are a valid Entry; every
     // field is atomic, so sharing it between processes is no data race.
     Ok(unsafe { std::slice::from_raw_parts(at.cast(), count) })
 }

@@ -52,8 +52,6 @@ pub struct NodeConfig {
     pub plain_instead: bool,
     /// Whether it is there for one run and gone after it: then nothing is made ahead.
     pub is_brief: bool,
-    /// Whether all that it will run are plain processes.
-    pub only_plain: bool,
     /// What it offers; `None`: what the machine has.
     pub capacity: Option<Resources>,
     /// Share of memory in use above which nothing new is started.
@@ -91,7 +89,6 @@ impl NodeConfig {
             allow_plain: false,
             plain_instead: false,
             is_brief: false,
-            only_plain: false,
             capacity: None,
             pressure_threshold: 0.8,
             pressure_disk: 0.95,

@@ -15,8 +15,6 @@ pub struct EmbedConfig {
     pub data_dir: PathBuf,
     /// What of this machine it may count on.
     pub capacity: Resources,
-    /// Whether its job asks for no sandbox.
-    pub only_plain: bool,
 }
 
 /// An embedded node that runs.
@@ -41,7 +39,6 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeErr
         settings.token_name = Some("embedded");
         settings.plain_instead = true;
         settings.is_brief = true;
-        settings.only_plain = config.only_plain;
         settings.allow_plain = true;
         // Whoever runs a file of their own on their own machine decides what it is busy with.
         settings.pressure_threshold = 1.0;

@@ -362,7 +362,6 @@ pub(crate) fn open_worker(
     let mut opened = None;
     let worker = Worker::open(settings, files.clone(), |sink| {
         let mut settings = prism_sandbox::Config::new(data.join("supervisor"), sink);
-        settings.only_plain = config.only_plain;
         if !config.runs_end_with_node {
             settings.stay = prism_sandbox::Stay::Longer;
         }

@@ -6,6 +6,7 @@
 
 mod harden;
 pub mod own_directory;
+mod plain;
 mod program;
 mod root;
 pub mod user;
@@ -30,6 +31,7 @@ use crate::slots::Slot;
 use crate::supervisor::BEYOND;
 use crate::template::Template;
 
+pub use plain::plain;
 pub use program::{DEFAULT_DIRECTORY, not_found, plan, why};
 
 /// What every child needs from the supervisor.
@@ -215,7 +217,7 @@ fn begin(
 ) -> Step<Option<u32>> {
     process::die_with_parent();
     creds::umask(0);
-    join_group(ctx, &place.joins)?;
+    join_group(ctx.grouped, &place.joins)?;
     enter(ctx, place, launch)?;
     let has_volumes = launch.volumes().next().is_some();
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
@@ -256,8 +258,8 @@ fn begin(
 }
 
 /// Puts this process under the limits of its run, or where it has no group, before the server among those that the kernel may kill.
-fn join_group(ctx: &Context<'_>, joins: &[BorrowedFd<'_>]) -> Step<()> {
-    if !ctx.grouped {
+fn join_group(grouped: bool, joins: &[BorrowedFd<'_>]) -> Step<()> {
+    if !grouped {
         crate::oom_score::raise();
     }
     cgroup::join(joins).step("join the cgroup")
@@ -459,7 +461,7 @@ pub fn enter_sandbox(
     stdio: Stdio,
 ) -> Step<()> {
     creds::umask(0);
-    join_group(ctx, joins)?;
+    join_group(ctx.grouped, joins)?;
     join_sandbox(ctx, init)?;
     creds::become_root_inside(false).step("become root inside")?;
     std::env::set_current_dir("/").step("enter the root")?;
@@ -498,52 +500,4 @@ fn join_sandbox(ctx: &Context<'_>, init: u32) -> Step<()> {
     process::unshare(ctx.proof, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
     root::add_terminals()?;
     process::join(ctx.proof, target.as_fd(), libc::CLONE_NEWUSER).step("join the users")
-}
-
-/// Becomes a plain child of the host. There is no other process to tell that the program runs, so the descriptor for that is
-/// closed by the exec itself; see [`Stdio::begun`].
-pub fn plain(ctx: &Context<'_>, joins: &[BorrowedFd<'_>], launch: &Launch, mut stdio: Stdio) -> ! {
-    debug_assert_eq!(launch.isolation, Isolation::Plain);
-    let begun = stdio.begun.take();
-    live(ctx.entry, || {
-        join_group(ctx, joins)?;
-        let program = launch.program.as_ref().ok_or("no program")?;
-        let each = Each::plain(&launch.limits).with_files_of(disk_of(launch));
-        each.set(ctx.grouped)?;
-        match ctx.user {
-            // Root of a container has its own numbers here already, and keeps its powers over other users; not that over these mounts.
-            Some((0, 0)) => rustix::thread::remove_capability_from_bounding_set(
-                rustix::thread::CapabilitySet::SYS_ADMIN,
-            )
-            .map_err(std::io::Error::from)
-            .step("give up mounting")?,
-            Some((uid, gid)) => {
-                // Back to the user's own numbers, without the powers of the supervisor's namespace.
-                process::unshare(ctx.proof, libc::CLONE_NEWUSER).step("leave the namespace")?;
-                crate::slots::map_self(uid, gid).step("take the user's own ids")?;
-            }
-            None => {}
-        }
-        creds::umask(own_umask());
-        let at_home = match &launch.scratch {
-            Scratch::Disk { dir, .. } => Some(own_directory::enter(dir, launch, program)?),
-            Scratch::Memory { .. } => {
-                program::enter(Some(program), &launch.files)?;
-                None
-            }
-        };
-        let mut plan = program::plan(at_home.as_ref().unwrap_or(program))?;
-        plan.entry = Some(ctx.entry);
-        plan.die_with_parent = true;
-        let begun = begun.as_ref().ok_or("no pipe for the news of the start")?;
-        program::place(begun.as_fd(), stdio, program.tty, None, true)?;
-        each.set_open_files()?;
-        prism_sys::stdio::close_on_exec(WAKE).step("prepare the news of the start")?;
-        ctx.entry.await_release();
-        Err(program::why(
-            name_of(program),
-            Path::new(""),
-            &process::exec(ctx.proof, &plan),
-        ))
-    })
 }

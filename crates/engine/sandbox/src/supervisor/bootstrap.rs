@@ -16,7 +16,7 @@ use prism_sys::{creds, mounts, namespaces, stdio};
 
 use super::{holder, rights};
 use crate::subids::{self, Mapper};
-use crate::{child, hints, slots};
+use crate::{child, hints, launcher, slots};
 
 /// The word on the command line.
 pub const COMMAND: &str = "supervise";
@@ -28,16 +28,11 @@ pub struct Arguments {
     pub dir: PathBuf,
     /// How long to stay without a daemon and without runs.
     pub idle: Duration,
-    /// Whether no sandbox will be asked for.
-    only_plain: bool,
     /// Where to tell that it is ready, in the second stage.
     ready: Option<RawFd>,
     /// The real user and group, where this is root of a user namespace of ours.
     pub user: Option<(u32, u32)>,
 }
-
-/// The word after the idle time for a supervisor of plain programs.
-pub const ONLY_PLAIN: &str = "plain";
 
 impl Arguments {
     /// Reads what follows [`COMMAND`].
@@ -50,15 +45,12 @@ impl Arguments {
         // Only the directory may be no text.
         let mut args = args.map(|arg| arg.into_string().unwrap_or_default());
         let idle = args.next().map_or(Ok(30_000), |ms| ms.parse());
-        let third = args.next();
-        let only_plain = third.as_deref() == Some(ONLY_PLAIN);
-        let ready = third.and_then(|fd| fd.parse().ok());
+        let ready = args.next().and_then(|fd| fd.parse().ok());
         let number = |text: Option<String>| text.and_then(|t| t.parse().ok());
         let user = number(args.next()).zip(number(args.next()));
         Ok(Self {
             dir: dir.into(),
             idle: Duration::from_millis(idle.map_err(|_| usage())?),
-            only_plain,
             ready,
             user,
         })
@@ -89,6 +81,8 @@ pub struct Detached {
     pub ready: Ready,
     /// Why it has no namespaces, if it has none: then it runs plain programs only.
     pub no_namespaces: Option<String>,
+    /// The socket of its launcher, if it is in a user namespace of its own.
+    pub launcher: Option<OwnedFd>,
 }
 
 /// Begins anew without `LD_PRELOAD` if such a library has started a thread, as allocators and profilers do: it could not fork then.
@@ -109,11 +103,12 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
     if let (Some(fd), Some(_)) = (args.ready, args.user) {
         // Second stage of a normal user's supervisor.
         let ready = inherit(fd)?;
-        super::heir::appoint(proof)?;
+        let launcher = io::stdin().as_fd().try_clone_to_owned();
         return Ok(Detached {
             proof,
             ready: Ready(ready),
             no_namespaces: None,
+            launcher: Some(launcher.map_err(|e| format!("inherit the launcher: {e}"))?),
         });
     }
     let (mut from, to) = io::pipe().map_err(|e| e.to_string())?;
@@ -144,6 +139,7 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
                     proof,
                     ready: Ready(to),
                     no_namespaces,
+                    launcher: None,
                 }),
                 Err(why) => Ready(to).fail(&why),
             }
@@ -185,24 +181,31 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     if has_all && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);
     }
-    if args.only_plain {
-        super::heir::appoint(proof)?;
-        return Ok(Some("it was started for plain processes only".to_owned()));
-    }
+    super::heir::appoint(proof)?;
+    enter_as_user(proof, args, ready, (uid, gid)).map(Some)
+}
+
+/// Goes on as root of a user namespace, in the second stage; says why, if it can have none.
+fn enter_as_user(
+    proof: SingleThread,
+    args: &Arguments,
+    ready: &File,
+    (uid, gid): (u32, u32),
+) -> Result<String, String> {
     // Root without its capabilities may make a namespace, and then be nobody in it. There is no way back.
     let own = |pid: u32| slots::map_one(&pid.to_string(), (0, uid), (0, gid));
     if uid == 0
         && let Err(e) = namespaces::users(proof, own)
     {
-        super::heir::appoint(proof)?;
-        return Ok(Some(hints::no_user_namespace(&e)));
+        return Ok(hints::no_user_namespace(&e));
     }
+    let (mut outside, socket) = launcher::start().map_err(|e| format!("start a launcher: {e}"))?;
     let mapper = Mapper::start(proof, (uid, gid));
     let entered = process::unshare(proof, libc::CLONE_NEWUSER | libc::CLONE_NEWNS);
     let mapped = mapper.is_some_and(|mapper| mapper.finish(entered.is_ok()));
     if let Err(e) = entered {
-        super::heir::appoint(proof)?;
-        return Ok(Some(hints::no_user_namespace(&e)));
+        let _not_needed = outside.kill().and_then(|()| outside.wait());
+        return Ok(hints::no_user_namespace(&e));
     }
     if !mapped {
         slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the own user: {e}"))?;
@@ -215,6 +218,7 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
         .arg(&args.dir)
         .args([args.idle.as_millis().to_string(), fd.to_string()])
         .args([uid.to_string(), gid.to_string()])
+        .stdin(socket)
         .exec();
     Err(format!("start again inside the user namespace: {error}"))
 }

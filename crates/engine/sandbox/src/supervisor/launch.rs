@@ -1,7 +1,7 @@
 //! Beginning runs: out of the queue, a slot, streams, a fork.
 
 use std::cmp::Reverse;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -236,7 +236,7 @@ impl Supervisor {
             } else {
                 let (ours, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
                 (ends.beginning, stdio.begun) = (Some(ours), Some(theirs));
-                process::fork(self.proof, 0, self.born_in(slot))?
+                self.fork_plain((index, launch), slot, &stdio)?
             }
         };
         Ok(Begun {
@@ -247,17 +247,32 @@ impl Supervisor {
         })
     }
 
-    /// The group that a process can be born in.
-    fn born_in<'a>(&'a self, slot: &'a Slot) -> Option<BorrowedFd<'a>> {
-        let (driver, group) = self.driver.as_deref().zip(slot.group.as_ref())?;
-        driver.clone_into(group)
+    /// Forks for a plain run, or has the launcher do it.
+    fn fork_plain(
+        &self,
+        run: (usize, &Launch),
+        slot: &Slot,
+        stdio: &Stdio,
+    ) -> std::io::Result<Fork> {
+        let brought = Brought::of(self.driver.as_deref(), slot);
+        match &self.launcher {
+            Some(launcher) => launcher
+                .launch(run, self.driver.is_some(), &brought, stdio)
+                .map(Fork::Parent),
+            None => process::fork(self.proof, 0, brought.into),
+        }
     }
 
     /// The life of a forked child.
     fn child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
         let (ctx, place) = (self.context(index), Place::of(self.driver.as_deref(), slot));
         if launch.isolation == Isolation::Plain {
-            child::plain(&ctx, &place.joins, launch, stdio)
+            child::plain(
+                (ctx.proof, ctx.entry, ctx.grouped),
+                &place.joins,
+                launch,
+                stdio,
+            )
         }
         let idle = self.programs.as_ref().map(|[idle, _]| idle.as_fd());
         child::init(&ctx, &place, launch, stdio, idle)

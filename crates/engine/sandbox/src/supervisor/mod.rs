@@ -49,7 +49,6 @@ mod unsaved;
 mod unseen;
 mod waiting;
 
-pub(crate) use bootstrap::ONLY_PLAIN;
 pub use found::supervised_directories;
 
 pub(crate) use bootstrap::COMMAND;
@@ -99,6 +98,9 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     if args.next_if(|a| a == crate::channel::WORD).is_some() {
         crate::channel::serve();
     }
+    if args.next_if(|a| a == crate::launcher::WORD).is_some() {
+        crate::launcher::serve();
+    }
     if args.next_if(|a| a == heir::WORD).is_some() {
         let supervisor = args.next().and_then(|pid| pid.to_str()?.parse().ok());
         match supervisor {
@@ -123,6 +125,7 @@ fn serve(detached: bootstrap::Detached, args: &bootstrap::Arguments) -> ! {
         proof,
         ready,
         no_namespaces,
+        launcher,
     } = detached;
     let home = match bootstrap::settle(args) {
         Ok(Some(home)) => home,
@@ -136,7 +139,7 @@ fn serve(detached: bootstrap::Detached, args: &bootstrap::Arguments) -> ! {
     // Without it (before Linux 5.3) only the rare child of a supervisor that dies at once is missed.
     let _ = prism_sys::process::will_fork();
     let made = bootstrap::compose(&home.dir, no_namespaces.is_none())
-        .and_then(|()| Supervisor::new(proof, home, args, no_namespaces));
+        .and_then(|()| Supervisor::new(proof, home, args, no_namespaces, launcher));
     match made {
         Ok(mut supervisor) => {
             ready.well();

@@ -68,7 +68,7 @@ impl Supervisor {
     ) -> Option<std::io::Result<(Apart, u32)>> {
         let program = launch.program.as_ref()?;
         let is_sent = !launch.files.is_empty() || !launch.layers.is_empty();
-        if self.user.is_some() || program.tty.is_some() || is_sent {
+        if self.launcher.is_some() || program.tty.is_some() || is_sent {
             return None;
         }
         // It has to be killed for memory before the server is, and processes that share memory have one score for that.

@@ -33,6 +33,7 @@ use super::unsaved::Unsaved;
 use super::waiting::Waiting;
 use crate::cgroup::{self, Driver};
 use crate::etc::Stamp;
+use crate::launcher::Launcher;
 use crate::slots::Slots;
 use crate::template::{self, Template};
 
@@ -100,6 +101,8 @@ pub struct Supervisor {
     /// What the first process of a sandbox without a program becomes, and that of one with a program.
     pub(super) programs: Option<[OwnedFd; 2]>,
     pub(super) makers: Makers,
+    /// Starts plain programs where this process is in a user namespace of its own.
+    pub(super) launcher: Option<Launcher>,
     /// The pipe in which the second tells of its program.
     pub(super) news: [OwnedFd; 2],
     pub(super) user: Option<(u32, u32)>,
@@ -141,6 +144,15 @@ fn open_null() -> std::io::Result<std::fs::File> {
 fn first_programs() -> Option<[OwnedFd; 2]> {
     let make = |kind| first::program(kind).ok();
     Some([make(first::Kind::Idle)?, make(first::Kind::Waiting)?])
+}
+
+/// The table, and the launcher that shares it if there is one.
+fn records(launcher: Option<OwnedFd>) -> std::io::Result<(Option<Launcher>, &'static [Entry])> {
+    let count = MAX_RUNS + makers::MOST;
+    match launcher {
+        Some(socket) => Launcher::new(socket, count).map(|(it, table)| (Some(it), table)),
+        None => Ok((None, table::map(count)?)),
+    }
 }
 
 /// What children wake this process by.
@@ -241,6 +253,7 @@ impl Supervisor {
         home: Home,
         args: &Arguments,
         no_namespaces: Option<String>,
+        launcher: Option<OwnedFd>,
     ) -> Result<Self, String> {
         let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
         let (name, seed) = bootstrap::instance(&home.dir);
@@ -254,13 +267,15 @@ impl Supervisor {
             seed,
         )?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
+        let (launcher, table) = records(launcher).map_err(|e| err("map the table", e))?;
         let mut this = Self {
             proof,
             idle: args.idle,
             epoll: epoll.map_err(|e| err("make an epoll", e.into()))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
             wake: wake().map_err(|e| err("make an eventfd", e))?,
-            table: table::map(MAX_RUNS + makers::MOST).map_err(|e| err("map the table", e))?,
+            table,
+            launcher,
             runs: Unforked::new(MAX_RUNS).map_err(|e| err("set memory aside", e))?,
             free: Vec::new(),
             by_id: HashMap::new(),

@@ -278,16 +278,17 @@ pub fn nothing_leaks() {
     round(100, 500);
     // The pool may have grown to its bound: 64 slots of eight descriptors.
     let most = before.0 + 64 * 8;
+    // One maker is kept, and a normal user's launcher.
+    let kept = if super::support::is_root() { 1 } else { 2 };
     for _ in 0..500 {
-        if held(supervisor).0 <= most && held(supervisor).1 <= 1 {
+        if held(supervisor).0 <= most && held(supervisor).1 <= kept {
             break;
         }
         std::thread::sleep(Duration::from_millis(10));
     }
     let after = held(supervisor);
     assert!(after.0 <= most, "descriptors: {before:?}, then {after:?}");
-    // One maker is kept.
-    assert!(after.1 <= 1, "children: {after:?}");
+    assert!(after.1 <= kept, "children: {after:?}");
     assert_eq!(after.2, before.2, "mounts: {before:?}, then {after:?}");
     let dir = node.dir.join("run");
     let name = name_of_groups(&dir);

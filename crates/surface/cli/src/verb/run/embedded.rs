@@ -39,11 +39,9 @@ pub async fn start(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
-    let only_plain = submission.is_some_and(|sent| sent.spec.isolation == IsolationSpec::None);
     let embedded = prism_node::embed(EmbedConfig {
         data_dir: data.clone(),
         capacity,
-        only_plain,
     })
     .await
     .map_err(|e| {
@@ -67,7 +65,7 @@ pub async fn start(
         ));
     }
     let without = match embedded.plain {
-        _ if only_plain => None,
+        _ if job.isolation == IsolationSpec::None => None,
         PlainInstead::All => Some("no sandbox can be made here"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(
             "no sandbox with files on disk can be made where runs are kept (XDG_STATE_HOME names another place)",
@@ -75,12 +73,8 @@ pub async fn start(
         PlainInstead::WithDisk | PlainInstead::None => None,
     };
     if let Some(why) = without {
-        let but = match embedded.plain {
-            PlainInstead::WithDisk => " (sudo and the like with --isolation none only)",
-            _ => "",
-        };
         out.note(&format!(
-            "{why}, so this runs as plain processes, which may do all that you may{but}; `prismctl doctor` says what would change that"
+            "{why}, so this runs as plain processes, which may do all that you may; `prismctl doctor` says what would change that"
         ));
     }
     if without.is_some() || job.isolation == IsolationSpec::None {
@@ -133,7 +127,7 @@ pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), Failure> {
     let (asks, has) = (amount(task), amount(has));
     let text = format!("each task asks for {asks}, and this machine has {has} for tasks");
     Err(Failure::invalid(text)
-        .next("ask for less with --cpu, --memory and --disk, or in `resources` of a job file; or name a server of a larger cluster with --api"))
+        .next("ask for less: in `resources` of a job file, for a command with --cpu, --memory and --disk; or name a server of a larger cluster with --api"))
 }
 
 impl Node {

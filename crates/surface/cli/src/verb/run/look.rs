@@ -216,7 +216,11 @@ fn interrupted(home: &Home, job: &str) -> Failure {
         let text = format!("the run of {job} here ended before all of it was read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
-    let text = format!("the run of {job} here was interrupted; it is saved");
+    let saved = match prism_node::still_runs(&home.data()) {
+        true => "it can be read once its tasks have ended, which they do by themselves",
+        false => "it is saved",
+    };
+    let text = format!("the run of {job} here was interrupted; {saved}");
     Failure::failed(Fault::DataInUse, text).next(format!("go on with it: prismctl run {file}"))
 }
 

@@ -167,7 +167,15 @@ async fn on_server(
     };
     let id = drive.start(args.new, false).await?;
     if let Some(why) = job::never(&id, server).await {
-        out.note(&format!("{why}; --local runs it without the server"));
+        let way = match submission
+            .spec
+            .resources
+            .fits(&prism_node::capacity(&home.root))
+        {
+            true => "--local runs it without the server",
+            false => "it is too large for this machine too: ask for less",
+        };
+        out.note(&format!("{why}; {way}"));
     }
     home.watch(&id);
     let over = interruptible(drive.until_over(&id)).await;

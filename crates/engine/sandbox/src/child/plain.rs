@@ -1,0 +1,48 @@
+//! A plain child of the host, in the namespaces of whoever has forked it.
+
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::Path;
+
+use prism_runtime::{Isolation, Launch, Scratch};
+use prism_sys::creds;
+use prism_sys::process::{self, SingleThread};
+use prism_sys::table::Entry;
+
+use super::{Each, Named, Stdio, WAKE, disk_of, join_group, live, name_of};
+use super::{own_directory, own_umask, program};
+
+/// Becomes it. `grouped`: whether cgroups limit what runs. There is no other process to tell that the program runs, so the descriptor for
+/// that is closed by the exec itself; see [`Stdio::begun`].
+pub fn plain(
+    (proof, entry, grouped): (SingleThread, &'static Entry, bool),
+    joins: &[BorrowedFd<'_>],
+    launch: &Launch,
+    mut stdio: Stdio,
+) -> ! {
+    debug_assert_eq!(launch.isolation, Isolation::Plain);
+    let begun = stdio.begun.take();
+    live(entry, || {
+        join_group(grouped, joins)?;
+        let program = launch.program.as_ref().ok_or("no program")?;
+        let each = Each::plain(&launch.limits).with_files_of(disk_of(launch));
+        each.set(grouped)?;
+        creds::umask(own_umask());
+        let at_home = match &launch.scratch {
+            Scratch::Disk { dir, .. } => Some(own_directory::enter(dir, launch, program)?),
+            Scratch::Memory { .. } => {
+                program::enter(Some(program), &launch.files)?;
+                None
+            }
+        };
+        let mut plan = program::plan(at_home.as_ref().unwrap_or(program))?;
+        plan.entry = Some(entry);
+        plan.die_with_parent = true;
+        let begun = begun.as_ref().ok_or("no pipe for the news of the start")?;
+        program::place(begun.as_fd(), stdio, program.tty, None, true)?;
+        each.set_open_files()?;
+        prism_sys::stdio::close_on_exec(WAKE).step("prepare the news of the start")?;
+        entry.await_release();
+        let error = process::exec(proof, &plan);
+        Err(program::why(name_of(program), Path::new(""), &error))
+    })
+}

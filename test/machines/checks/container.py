@@ -221,6 +221,24 @@ def set_uid():
     run("cd /; setpriv --reuid 1000 env HOME=/ prismctl run --isolation none -- sh -c 'test $(/usr/local/bin/as-root -u) = 0'")
 
 
+@check("what an account's task began as root holds up neither its end nor its time limit, and is named", (OPEN or PLAIN) and ROOT)
+def survivors():
+    run("install -m 4755 /usr/bin/setpriv /usr/local/bin/like-sudo")
+    for script, status, words in (
+        ("exec sleep 611", 1, "timeout"),
+        ("mkdir made; touch made/file; sleep 611 > /dev/null 2>&1 &", 0, "sudo rm -r"),
+    ):
+        command = ["/usr/local/bin/like-sudo", "--reuid", "0", "sh", "-c", script]
+        job = {"job": "as-root", "isolation": "none", "grace": "0s", "timeout": "1s" if status else "1m", "command": command}
+        said = run("cd /; timeout 40 setpriv --reuid 1000 env HOME=/ prismctl run -", status=status, stdin=json.dumps(job))
+        said = " ".join(said.split())
+        pid = run("pgrep -fx 'sleep 611'").strip()
+        until(lambda: not run(f"ps -o args= -p $(ps -o ppid= -p {pid}) | grep -e --heir", status=None), "the end of the heir")
+        run(f"kill {pid}")
+        assert words in said and f"sudo kill {pid}" in said, said
+        run(re.search("sudo (rm -r '.*?')", said)[1] if status == 0 else "true")
+
+
 @check("su works in a task where the machine's PAM is laid out as Red Hat's", OPEN and ROOT)
 def authselect():
     run("mkdir /etc/authselect; mv /etc/pam.d/common-account /etc/authselect; ln -s /etc/authselect/common-account /etc/pam.d")

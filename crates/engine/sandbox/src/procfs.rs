@@ -6,6 +6,9 @@ use std::os::unix::fs::MetadataExt;
 /// Clock ticks per second in `/proc`; fixed in the kernel's interface.
 const TICKS: u64 = 100;
 
+/// The kernel's `PF_EXITING`, among the flags of a process.
+const EXITING: u32 = 4;
+
 /// Children of a process, whichever of its threads made them.
 pub fn children(pid: u32) -> Vec<u32> {
     let mut found = Vec::new();
@@ -30,6 +33,8 @@ pub struct Family {
     pub group: u32,
     pub session: u32,
     pub is_zombie: bool,
+    /// Whether it is that, or on its way.
+    pub is_ending: bool,
     /// The group that has its terminal, if it has one.
     pub foreground: Option<u32>,
 }
@@ -39,13 +44,14 @@ pub fn family(pid: u32) -> Option<Family> {
     let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);
     // The name may hold anything, so count from its closing parenthesis.
-    let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').take(6).collect();
+    let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').take(7).collect();
     let number = |i: usize| fields.get(i)?.parse().ok();
     Some(Family {
         parent: number(1)?,
         group: number(2)?,
         session: number(3)?,
         is_zombie: fields.first() == Some(&"Z"),
+        is_ending: number(6).is_some_and(|flags| flags & EXITING != 0),
         foreground: number(5).filter(|group| *group > 1),
     })
 }

@@ -293,6 +293,12 @@ impl Slots {
         self.draining.push(slot);
     }
 
+    /// Gives up a slot in whose group processes stay: no other run gets that.
+    pub fn abandon(&mut self, slot: Slot) {
+        self.live = self.live.saturating_sub(1);
+        drop(slot);
+    }
+
     /// Kills on in slots that were given back dying; true while there are some.
     pub fn drain(&mut self, driver: Option<&dyn Driver>) -> bool {
         for slot in std::mem::take(&mut self.draining) {

@@ -64,6 +64,11 @@ impl Embedded {
     }
 }
 
+/// What a node with this directory could not end since this was last asked, a line for each task.
+pub fn take_survivors(data: &std::path::Path) -> String {
+    prism_sandbox::take_survivors(&data.join("supervisor"))
+}
+
 /// Whether what a node with this directory began still runs, though the node may be gone.
 pub fn still_runs(data: &std::path::Path) -> bool {
     prism_sandbox::still_runs(&data.join("supervisor"))

@@ -175,7 +175,7 @@ impl FileOp<'_> {
                 .map_err(|e| unavailable("empty", dir, &e)),
             Self::Discard(dir) => discard(dir)
                 .map(|()| Done::Yes)
-                .map_err(|e| unavailable("remove", dir, &e)),
+                .map_err(|e| not_removed(dir, &e)),
             Self::LoadImage { store, from, name } => ImageStore::open(store)
                 .and_then(|store| store.load(from, name.as_deref()))
                 .map(|image| Done::Name(image.name.to_string()))
@@ -227,6 +227,17 @@ fn discard(dir: &Path) -> io::Result<()> {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     }
+}
+
+/// `Unsupported` where it would fail again.
+fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
+    if e.kind() != io::ErrorKind::PermissionDenied {
+        return unavailable("remove", dir, e);
+    }
+    let word = dir.display().to_string().replace('\'', r"'\''");
+    RuntimeError::Unsupported(format!(
+        "files that were made as another user, as with sudo, may not be removed by this account; on that machine: sudo rm -r '{word}'"
+    ))
 }
 
 fn unavailable(what: &str, path: &Path, e: &io::Error) -> RuntimeError {

@@ -101,7 +101,9 @@ impl Supervisor {
         self.free.push(index);
         self.give_place_back(&mut run);
         if let Some(slot) = run.slot.take() {
-            if run.kind == Kind::Plain {
+            if run.has_survivors && slot.group.is_some() {
+                self.slots.abandon(slot);
+            } else if run.kind == Kind::Plain {
                 self.slots.give_back_dying(slot);
             } else {
                 self.slots.give_back(slot, self.driver.as_deref());
@@ -276,7 +278,8 @@ impl Supervisor {
         }
         let mut all = procfs::descendants(run.pid);
         if run.kind == Kind::Task {
-            return self.signal_all(&all, libc::SIGTERM);
+            self.signal_all(&all, libc::SIGTERM);
+            return;
         }
         all.insert(0, run.pid);
         all.extend(super::killing::orphans_of(run));
@@ -380,6 +383,7 @@ impl Supervisor {
                 }
                 Alarm::Left => self.look_at_left(index),
                 Alarm::Kill => self.kill(index),
+                Alarm::Survivors => self.leave_survivors(index),
                 Alarm::Look => self.look_after_end(index),
             }
         }

@@ -10,6 +10,7 @@ use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::stdio;
 
 use super::bootstrap::COMMAND;
+use super::killing::is_refused;
 use crate::procfs;
 
 /// The word on the command line, before the supervisor's number.
@@ -46,10 +47,11 @@ pub fn inherit(supervisor: u32) -> ! {
     while process::reap(None, true).is_ok_and(|ended| ended.is_some_and(|e| e.pid != supervisor)) {}
     loop {
         // Its own children only: nobody else reaps them, so their numbers are theirs. With each that ends come those beneath it.
-        for pid in procfs::children(std::process::id()) {
-            let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
-        }
-        if !matches!(process::reap(None, true), Ok(Some(_))) {
+        let mut children = procfs::children(std::process::id());
+        let had_some = !children.is_empty();
+        // What has become root by `sudo` is not waited for.
+        children.retain(|pid| !is_refused(*pid, libc::SIGKILL));
+        if had_some && children.is_empty() || !matches!(process::reap(None, true), Ok(Some(_))) {
             process::exit(0);
         }
         while matches!(process::reap(None, false), Ok(Some(_))) {}

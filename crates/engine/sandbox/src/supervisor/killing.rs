@@ -1,13 +1,16 @@
 //! Killing all that a run has started, with or without a pid namespace or a group of its own.
 
+use std::cmp::Reverse;
 use std::os::unix::fs::MetadataExt;
+use std::time::Instant;
 
 use prism_sys::process::{self, Fork};
 use rustix::process::Uid;
 
 use super::run::{Kind, Run};
 use super::signals::with_descendants;
-use super::state::Supervisor;
+use super::state::{Alarm, Supervisor};
+use super::survivors;
 use crate::cgroup::{Driver, Group};
 use crate::procfs;
 
@@ -25,6 +28,11 @@ impl Supervisor {
         }
         if matches!(run.kind, Kind::Exec(_)) {
             return self.signal_command(index, libc::SIGKILL);
+        }
+        if run.kind == Kind::Plain {
+            let at = Instant::now() + survivors::AFTER;
+            self.timers
+                .push(Reverse((at, run.id.clone(), Alarm::Survivors)));
         }
         if run.over.is_some() {
             // Its number may be another's by now; `look_for_others` sees to the rest.
@@ -63,6 +71,21 @@ impl Supervisor {
         [procfs::descendants(run.pid), orphans_of(run)].concat()
     }
 
+    /// All processes of a plain run.
+    pub(super) fn processes_of(&self, run: &Run) -> Vec<u32> {
+        if let Some((driver, group)) = self.own_group(run) {
+            let all = driver.processes(&group.name).into_iter();
+            return all.map(i32::cast_unsigned).collect();
+        }
+        let mut all = [procfs::in_process_group(run.pid), orphans_of(run)].concat();
+        if run.over.is_none() {
+            all.extend(with_descendants(run.pid));
+        }
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
     /// Whether something lives that a plain run's program, which is over, has left.
     pub(super) fn rest_lives(&self, run: &Run) -> bool {
         match self.own_group(run) {
@@ -86,30 +109,34 @@ impl Supervisor {
         let _ = process::kill(-run.pid.cast_signed(), libc::SIGKILL);
     }
 
-    /// Signals processes of a run, whichever user they have become.
-    pub(super) fn signal_all(&self, pids: &[u32], signal: i32) {
-        for pid in pids {
-            let sent = process::kill(pid.cast_signed(), signal);
-            if sent.is_err_and(|e| e.raw_os_error() == Some(libc::EPERM)) {
-                self.signal_as_its_user(*pid, signal);
-            }
-        }
+    /// Signals processes of a run, whichever user they have become. Answers those that may not be.
+    pub(super) fn signal_all(&self, pids: &[u32], signal: i32) -> Vec<u32> {
+        let refuses =
+            |pid: &u32| is_refused(*pid, signal) && self.is_refused_to_its_user(*pid, signal);
+        pids.iter().copied().filter(refuses).collect()
     }
 
     /// Root of a container may lack the power to signal other users, and have that to become one, as the program did.
-    fn signal_as_its_user(&self, pid: u32, signal: i32) {
+    fn is_refused_to_its_user(&self, pid: u32, signal: i32) -> bool {
         let Ok(found) = std::fs::metadata(format!("/proc/{pid}")) else {
-            return;
+            return false;
         };
         match process::fork(self.proof, 0, None) {
             Ok(Fork::Child) => {
                 let _ = rustix::thread::set_thread_uid(Uid::from_raw(found.uid()));
-                process::exit(i32::from(process::kill(pid.cast_signed(), signal).is_err()))
+                process::exit(i32::from(is_refused(pid, signal)))
             }
-            Ok(Fork::Parent(child)) => drop(process::reap(Some(child), true)),
-            Err(_) => {}
+            Ok(Fork::Parent(child)) => {
+                matches!(process::reap(Some(child), true), Ok(Some(ended)) if ended.status != 0)
+            }
+            Err(_) => false,
         }
     }
+}
+
+/// Sends a signal; says whether that is not allowed.
+pub(super) fn is_refused(pid: u32, signal: i32) -> bool {
+    process::kill(pid.cast_signed(), signal).is_err_and(|e| e.raw_os_error() == Some(libc::EPERM))
 }
 
 /// What a plain run has started and lost, parents first: in its session, whichever process group that has made for itself as `timeout` does,

@@ -42,6 +42,7 @@ mod signals;
 mod started;
 mod state;
 mod streams;
+mod survivors;
 mod token;
 mod trial;
 mod unheard;
@@ -50,6 +51,7 @@ mod unseen;
 mod waiting;
 
 pub use found::supervised_directories;
+pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::COMMAND;
 pub(crate) use disk::{BEYOND, files, room_in};

@@ -113,6 +113,8 @@ pub struct Run {
     pub cut: [Option<String>; 2],
     /// Whether the output could not be kept, and why; or why it was ended.
     pub trouble: Option<String>,
+    /// Whether it ends without processes that could not be killed.
+    pub has_survivors: bool,
     /// Out-of-memory kills of its sandbox when it began (for programs in sandboxes).
     pub kills_before: u64,
     /// Refused processes of its sandbox when it began (for programs in sandboxes).

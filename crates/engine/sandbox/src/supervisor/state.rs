@@ -54,6 +54,8 @@ pub enum Alarm {
     Look,
     /// Its program is over, and what that has left had a while to end.
     Left,
+    /// It was killed a while ago.
+    Survivors,
 }
 
 /// Everything.

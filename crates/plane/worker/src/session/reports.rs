@@ -260,13 +260,13 @@ impl Reports {
             let scratch = has_disk.then(|| launch::scratch(data_dir, &RunId::task(task)));
             if let Some(scratch) = &scratch {
                 replaced::keep(scratch, &mut report);
+                match shared.files.discard(scratch) {
+                    Ok(()) => {}
+                    Err(RuntimeError::Unsupported(why)) => outcome::add(&mut report.detail, &why),
+                    Err(e) => not_removed(scratch, &e),
+                }
             }
             let outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
-            if let Some(scratch) = scratch
-                && let Err(e) = shared.files.discard(&scratch)
-            {
-                not_removed(&scratch, &e);
-            }
             let _gone_at_shutdown = finder.blocking_send(Collected::Outcomes(vec![outcome]));
         });
     }

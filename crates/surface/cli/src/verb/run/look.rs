@@ -217,7 +217,7 @@ fn interrupted(home: &Home, job: &str) -> Failure {
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
     let saved = match prism_node::still_runs(&home.data()) {
-        true => "it can be read once its tasks have ended, which they do by themselves",
+        true => "it is saved, and can be read once the tasks that it began are over",
         false => "it is saved",
     };
     let text = format!("the run of {job} here was interrupted; {saved}");

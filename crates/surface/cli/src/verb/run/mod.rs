@@ -314,7 +314,9 @@ async fn here(
     })
     .await?;
     let exit = over(home, lock, worked, ended.is_some(), out)?;
+    let survivors = prism_node::take_survivors(&home.data());
     if exit == Exit::Interrupted {
+        survivors.lines().for_each(|line| out.note(line));
         out.note(&saved(submission, home));
     }
     Ok(exit)

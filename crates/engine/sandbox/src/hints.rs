@@ -6,6 +6,14 @@ use rustix::fs::StatVfsMountFlags;
 
 use crate::container::in_container;
 
+/// Where a command for a task's processes or files is to be given.
+pub fn there() -> &'static str {
+    match in_container() {
+        true => "in the container that it ran in",
+        false => "on the machine that it ran on",
+    }
+}
+
 /// What is lost where a sandbox cannot have its files on disk.
 pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
                            container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one: with PRISM_DATA_DIR for a server, with XDG_STATE_HOME for `prismctl run` too";

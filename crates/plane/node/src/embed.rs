@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use prism_runtime::RuntimeError;
+use prism_sandbox::FileOp;
 use prism_store::BoxFuture;
 use prism_types::Resources;
 use prism_worker::PlainInstead;
@@ -64,9 +66,20 @@ impl Embedded {
     }
 }
 
-/// What a node with this directory could not end since this was last asked, a line for each task.
-pub fn take_survivors(data: &std::path::Path) -> String {
-    prism_sandbox::take_survivors(&data.join("supervisor"))
+/// For people: what a node with this directory, which has ended, could not end since this was last asked; and if all its work `is_over`, the
+/// files of tasks that cannot be removed.
+pub fn leftovers(data: &std::path::Path, is_over: bool) -> Vec<String> {
+    let survivors = prism_sandbox::take_survivors(&data.join("supervisor"));
+    let mut lines: Vec<String> = survivors.lines().map(str::to_owned).collect();
+    let scratch = data.join("worker/scratch");
+    let has_some = std::fs::read_dir(&scratch).is_ok_and(|mut all| all.next().is_some());
+    if is_over
+        && has_some
+        && let Err(RuntimeError::Unsupported(why)) = FileOp::Discard(scratch).run()
+    {
+        lines.push(why);
+    }
+    lines
 }
 
 /// Whether what a node with this directory began still runs, though the node may be gone.

@@ -235,9 +235,16 @@ fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
         return unavailable("remove", dir, e);
     }
     let word = dir.display().to_string().replace('\'', r"'\''");
-    RuntimeError::Unsupported(format!(
-        "files that were made as another user, as with sudo, may not be removed by this account; on that machine: sudo rm -r '{word}'"
-    ))
+    let is_weak_root = knows_users() && !crate::supervisor::has_powers_over_files();
+    RuntimeError::Unsupported(match is_weak_root {
+        true => format!(
+            "files of other users stay, as root lacks its powers over them here; with them (docker run --cap-add=DAC_OVERRIDE --cap-add=FOWNER): rm -r '{word}'"
+        ),
+        false => format!(
+            "files that were made as another user, as with sudo, may not be removed by this account; {}: sudo rm -r '{word}'",
+            crate::hints::there()
+        ),
+    })
 }
 
 fn unavailable(what: &str, path: &Path, e: &io::Error) -> RuntimeError {

@@ -262,12 +262,8 @@ impl Supervisor {
         let (driver, no_cgroups) = groups(&name);
         let (journal, found) =
             Journal::open(&home.dir.join("journal")).map_err(|e| err("open the journal", e))?;
-        let (slots, template) = parts(
-            proof,
-            &home,
-            (no_namespaces.is_none(), args.user.is_some()),
-            seed,
-        )?;
+        let kind = (no_namespaces.is_none(), args.user.is_some());
+        let (slots, template) = parts(proof, &home, kind, seed)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
         let (launcher, table) = records(launcher).map_err(|e| err("map the table", e))?;
         let mut this = Self {

@@ -81,8 +81,9 @@ fn told(survivors: &[u32]) -> String {
         n => format!(" and {n} more"),
     };
     format!(
-        "what it began as another user ({}{more}) may not be ended by this account and runs on; on its machine: sudo kill {}",
+        "what it began as another user ({}{more}) may not be ended by this account and runs on; {}: sudo kill {}",
         names.join(", "),
+        crate::hints::there(),
         numbers.join(" ")
     )
 }

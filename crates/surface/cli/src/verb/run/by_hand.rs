@@ -59,12 +59,7 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
 }
 
 /// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
-const OF_MACHINE: [&str; 4] = [
-    "by this account",
-    "may be missing",
-    "processes and threads",
-    "mounted noexec",
-];
+const OF_MACHINE: [&str; 3] = ["may be missing", "processes and threads", "mounted noexec"];
 
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.
 ///

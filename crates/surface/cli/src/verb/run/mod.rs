@@ -314,9 +314,7 @@ async fn here(
     })
     .await?;
     let exit = over(home, lock, worked, ended.is_some(), out)?;
-    let survivors = prism_node::take_survivors(&home.data());
     if exit == Exit::Interrupted {
-        survivors.lines().for_each(|line| out.note(line));
         out.note(&saved(submission, home));
     }
     Ok(exit)
@@ -330,6 +328,9 @@ fn over(
     in_order: bool,
     out: &Out,
 ) -> Done {
+    for line in prism_node::leftovers(&home.data(), in_order && matches!(worked, Ok(Some(_)))) {
+        out.note(&line);
+    }
     match worked {
         Ok(Some(exit)) => {
             home.mark_finished()?;

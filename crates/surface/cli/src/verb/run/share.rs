@@ -86,7 +86,8 @@ impl Home {
             let bytes = bytes.parse::<u64>().ok().filter(|_| there == here);
             if let Some(bytes) = bytes.filter(|bytes| *bytes > 0) {
                 taken = taken.saturating_add(bytes);
-                others.extend(other.job().map(|(_, name)| name));
+                let name = other.job().map(|(_, name)| name);
+                others.push(name.unwrap_or_else(|| "one that is just starting".to_owned()));
             }
         }
         let free = Bytes(machine.memory.0.saturating_sub(taken));

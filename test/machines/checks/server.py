@@ -260,6 +260,17 @@ def failing():
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
 
 
+@check("doctor names the line of hardening that the service does not work with", ROOT, on="")
+def hardened():
+    folder = "/run/systemd/system/prismd.service.d"
+    again = "systemctl stop prismd; prismd end; systemctl daemon-reload; systemctl reset-failed; systemctl start prismd; journalctl --sync"
+    for line in ("ProcSubset=pid", "RestrictSUIDSGID=yes", "ProtectHostname=yes"):
+        run(f"mkdir {folder}; printf '[Service]\\n{line}\\n' > {folder}/hard.conf; {again}", status=None)
+        said = run("prismctl doctor", status=None)
+        run(f"rm -r {folder}; {again}")
+        assert line.split("=")[0] in said, said
+
+
 @check("doctor tells that the service lacks the disk of its data", ROOT, on="bullseye-root")
 def no_disk():
     mount = "/run/systemd/system/srv-data.mount"

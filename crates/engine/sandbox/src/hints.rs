@@ -50,16 +50,19 @@ const CHROOT: &str = "no sandbox can be made; this is a chroot, where the kernel
                       directory as containers do, by pivot_root (systemd-nspawn -D DIR); or run plain processes: `prismctl run` does, and a server \
                       with --allow-plain for jobs with `isolation: none`";
 
-/// What to do where the data is in a home whose key is in the keyring of the login.
-pub const NO_KEY: &str = "its data is encrypted with a key of this login (fscrypt v1), which sandboxes are not given: run with --isolation none, or \
-                          keep the data (XDG_STATE_HOME) and volumes elsewhere";
+/// Why there are no sandboxes where the data is in a home whose key is in the keyring of the login.
+pub const NO_KEY: &str =
+    "its data is encrypted with a key of this login (fscrypt v1), which sandboxes are not given";
+
+/// What to do then.
+pub const NOT_ENCRYPTED: &str = "no sandbox can be made; keep the data (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or move to fscrypt v2";
 
 /// What to do where no program may be run in the data directory.
 pub const ELSEWHERE: &str =
     "mount it with exec, or keep the data elsewhere (XDG_STATE_HOME, prismd --data-dir)";
 
 const FILTER: &str = "no sandbox can be made; this process has a filter of system calls (seccomp), as a container, a Flatpak or a service with \
-                      RestrictNamespaces= or SystemCallFilter= has: lift it, or run plain processes: `prismctl run` does, and a server with \
+                      RestrictNamespaces=, ProtectHostname= or SystemCallFilter= has: lift it, or run plain processes: `prismctl run` does, and a server with \
                       --allow-plain for jobs with `isolation: none`";
 
 const EMULATED: &str = "no sandbox can be made under an emulator of another processor: build Prism or its image for this machine's, or run \
@@ -190,10 +193,15 @@ fn is_first_namespace() -> bool {
     std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.contains("4294967295"))
 }
 
-/// Why this program cannot start itself again, which is how a supervisor begins.
+/// Why no supervisor can begin here: it is this program started again, and reads `/proc`.
 pub fn no_own_program() -> Option<&'static str> {
     if Path::new("/proc/self").symlink_metadata().is_err() {
         return Some("/proc is not mounted here: mount -t proc proc /proc");
+    }
+    if !Path::new("/proc/meminfo").exists() {
+        return Some(
+            "/proc shows only processes here, and nothing of the machine and its memory: leave out ProcSubset=pid of the service, or subset=pid of the mount",
+        );
     }
     let program = std::fs::read_link("/proc/self/exe").ok()?;
     let name = program.file_name()?.to_str()?;

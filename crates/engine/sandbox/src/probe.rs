@@ -237,8 +237,8 @@ const PROBES: &[Probe] = &[
     },
     Probe {
         name: "openat2",
-        required: true,
-        lost: "files of sandboxes cannot be reached safely; Linux 5.6 has it",
+        required: false,
+        lost: "files of sandboxes cannot be copied or saved, nor those of tasks on disk removed; Linux 5.6 has it, and RestrictSUIDSGID= of a service takes it away",
         check: |_| {
             use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
             let (flags, mode) = (OFlags::PATH, Mode::empty());

@@ -44,7 +44,7 @@ pub struct Plan<'a> {
     pub user: bool,
     /// How files become a sandbox's own.
     pub owners: Owners,
-    /// How many this supervisor has made before.
+    /// See [`Template::number`].
     pub number: u64,
 }
 
@@ -344,7 +344,7 @@ fn skeleton_at(plan: &Plan<'_>, at: &Path) -> io::Result<()> {
             Owners::Same | Owners::Shown { .. } => Ok(()),
         };
     };
-    // That of an earlier supervisor, or of an attempt that failed.
+    // That of an attempt that failed.
     if let Some(name) = dir.file_name().filter(|_| dir.exists()) {
         remove_tree(fs::File::open(plan.home)?, name)?;
     }

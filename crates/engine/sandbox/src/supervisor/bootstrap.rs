@@ -174,7 +174,8 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
         return Ok(Some(hints::no_user_namespace(&e)));
     }
     let users = if has_all { 0 } else { libc::CLONE_NEWUSER };
-    if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS) {
+    let no_key = || rights::takes_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
+    if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
         super::heir::appoint(proof)?;
         return Ok(Some(why));
     }
@@ -353,10 +354,7 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         .append(true)
         .mode(0o600)
         .open(dir.join("supervisor.log"))
-        .map_err(|e| match e.raw_os_error() {
-            Some(libc::ENOKEY) => hints::NO_KEY.to_owned(),
-            _ => format!("open the supervisor's log: {e}"),
-        })?;
+        .map_err(|e| format!("open the supervisor's log: {e}"))?;
     for (number, file) in [(0, &null), (1, &null), (2, &log)] {
         stdio::place(file.as_fd(), number).map_err(|e| format!("place a stream: {e}"))?;
     }

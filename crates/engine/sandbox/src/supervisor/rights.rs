@@ -1,10 +1,13 @@
 //! What this process may do of all that sandboxes are made with, found out before it enters a namespace: there is no way back.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use prism_sys::mounts;
 use prism_sys::process::{self, Fork, SingleThread};
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use rustix::thread::CapabilitySet;
 
 /// Whether root has the powers to make sandboxes with the machine's own ids. With only some, as in a container that was given
@@ -26,6 +29,29 @@ pub fn has_powers_over_files() -> bool {
     let needed = CapabilitySet::CHOWN | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
     rustix::process::geteuid().is_root()
         && rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
+}
+
+/// Whether files beneath a directory take a key of this login, which a supervisor of sandboxes gives up.
+pub fn takes_login_key(proof: SingleThread, dir: &Path) -> bool {
+    /// `FS_ENCRYPT_FL`.
+    const ENCRYPTED: u32 = 0x800;
+    let Some(dir) = dir.ancestors().find_map(|dir| File::open(dir).ok()) else {
+        return false;
+    };
+    if !rustix::fs::ioctl_getflags(&dir).is_ok_and(|flags| flags.bits() & ENCRYPTED != 0) {
+        return false;
+    }
+    match process::fork(proof, 0, None) {
+        Ok(Fork::Child) => {
+            let _ = process::new_session_keyring();
+            let made = rustix::fs::openat(&dir, ".", OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR);
+            process::exit(i32::from(made.err() == Some(Errno::NOKEY)))
+        }
+        Ok(Fork::Parent(pid)) => {
+            matches!(process::reap(Some(pid), true), Ok(Some(ended)) if ended.status != 0)
+        }
+        Err(_) => false,
+    }
 }
 
 /// Why nothing can be mounted in new namespaces of these kinds, if they can be made: AppArmor and filters of system calls allow the

@@ -211,7 +211,8 @@ fn parts(
         home: &home.dir,
         user,
         owners,
-        number: 0,
+        // Not that of an earlier supervisor, whose skeleton may have to stay.
+        number: now().0,
     };
     plan.remove_others();
     let template = Template::make(proof, &plan)?;

@@ -55,6 +55,7 @@ impl Supervisor {
         let lost = match &memory {
             Err(why) if why.contains("not found") => hints::NO_TOOLS.to_owned(),
             Err(why) if why.starts_with("/bin/sh: ") => hints::NO_FILES.to_owned(),
+            Err(why) if why == hints::NO_KEY => hints::NOT_ENCRYPTED.to_owned(),
             _ => hints::no_sandbox(),
         };
         let mut all = vec![capability("sandbox", true, memory, &lost)];

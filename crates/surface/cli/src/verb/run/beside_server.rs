@@ -23,10 +23,12 @@ pub fn note_beside_server(noun: &str, out: &Out) {
     homes.retain(|home| home.is_unfinished() || used(home).is_some_and(|age| age < LATELY));
     homes.retain(|home| noun == "job" || home.sweep().is_some());
     homes.sort_by_cached_key(used);
+    let mut seen = std::collections::BTreeSet::new();
     let names: Vec<String> = homes
         .iter()
         .filter_map(Home::job)
         .map(|(_, name)| name)
+        .filter(|name| seen.insert(name.clone()))
         .take(NAMED)
         .collect();
     if !names.is_empty() {

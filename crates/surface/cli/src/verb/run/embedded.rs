@@ -114,7 +114,8 @@ pub fn server(api: String, token: String, out: &Out) -> Result<Server, Failure> 
 /// # Errors
 /// What it lacks.
 pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), Failure> {
-    if task.fits(has) {
+    // Where the memory cannot be read no node starts, and that says why.
+    if task.fits(has) || has.memory.0 == 0 {
         return Ok(());
     }
     let amount = |of: &Resources| {
@@ -157,7 +158,8 @@ impl Node {
 
 /// Lowers the memory that a task has when it says nothing to what a very small machine has.
 pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &Out) {
-    if task.memory == prism_spec::limits::MEMORY_USUAL && has.memory < task.memory {
+    if task.memory == prism_spec::limits::MEMORY_USUAL && (1..task.memory.0).contains(&has.memory.0)
+    {
         task.memory = has.memory;
         out.note(&format!(
             "each task has {} of memory, which is all that there is for tasks here",

@@ -10,7 +10,8 @@
 #
 # Sandboxes see the processes of their worker's pod, so `ps` and `pkill` do not work in them. From Kubernetes 1.33 on they see only their own with `hostUsers: false` for the pod and
 # `procMount: Unmasked` in its securityContext.
-# The workers wait for that secret. Each joins once; a node that is added after the token has expired needs a new one.
+# Settings go in `args` or `env`. An /etc/prism/prism.toml takes the place of the image's, and needs its `api` and `serf` ("0.0.0.0:8008", "0.0.0.0:4200").
+# The workers wait for the secret. Each joins once; a node that is added after the token has expired needs a new one.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -134,6 +134,10 @@ for filter in unconfined "$run/old.json"; do
     verdict "work is killed for memory before the server (${filter##*/})" docker run --rm --network none --memory 500m --security-opt "seccomp=$filter" \
         prism-checks:image sh -c 'prismctl run -- cat /proc/self/oom_score_adj | grep -x 256'
 done
+verdict "where it cannot be, as in a pod that requests little, that is told" docker run --rm --network none --memory 500m --oom-score-adj 996 \
+    prism-checks:image sh -c 'prismctl doctor | grep oom_score_adj'
+verdict "with a read-only root the contexts of one account are not in another's way" timeout 120 docker run --rm --network none --read-only \
+    prism-checks:image sh -ec 'prismctl context add lab --api http://127.0.0.1:9; setpriv --reuid 1000 prismctl run -- true'
 verdict "tasks see what is mounted in the container later" timeout 120 docker run --rm --network none --cap-add SYS_ADMIN \
     --security-opt seccomp=unconfined --security-opt apparmor=unconfined prism-checks:image sh -ec '
     /usr/share/prism/container-entrypoint --allow-plain & until prismctl info; do sleep 0.2; done

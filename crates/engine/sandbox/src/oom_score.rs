@@ -11,6 +11,7 @@ const EXTRA_BYTES: u64 = 128 << 20;
 /// The limit may be set at any time, and tasks begin by the thousand.
 const REREAD: Duration = Duration::from_secs(1);
 const SCORE: &str = "/proc/self/oom_score_adj";
+const MOST: u64 = 1_000;
 
 thread_local! {
     static LAST: Cell<Option<(Instant, Option<u64>)>> = const { Cell::new(None) };
@@ -34,10 +35,22 @@ pub fn of_work() -> Option<u64> {
     found
 }
 
+/// What to say where the score that this process was given leaves no room for that, as in a pod that requests little of its machine.
+pub fn no_room_above() -> Option<&'static str> {
+    (own() > 0 && own() + of_work()? > MOST).then_some(
+        "at this container's memory limit the kernel may kill the server in place of a task, for both have an oom_score_adj at its end: give the pod \
+         requests for cpu and memory that equal its limits, or leave out --oom-score-adj",
+    )
+}
+
+fn own() -> u64 {
+    let own = std::fs::read_to_string(SCORE).unwrap_or_default();
+    own.trim().parse().unwrap_or(0)
+}
+
 /// Adds that for this process and those that it starts.
 pub fn raise() {
     let Some(more) = of_work() else { return };
-    let own = std::fs::read_to_string(SCORE).unwrap_or_default();
-    let score = own.trim().parse::<u64>().unwrap_or(0) + more;
-    let _then_the_largest_goes = std::fs::write(SCORE, score.min(1_000).to_string());
+    let score = own() + more;
+    let _then_the_largest_goes = std::fs::write(SCORE, score.min(MOST).to_string());
 }

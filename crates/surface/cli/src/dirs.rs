@@ -53,10 +53,20 @@ pub fn config() -> Option<PathBuf> {
         match config.exists() || is_writable(&config) {
             true => Some(config),
             false => own_beneath(&std::env::temp_dir())
-                .or_else(|| Some(volume()?.join("config")))
+                .or_else(config_on_volume)
                 .or_else(|| own_beneath(Path::new(SHARED_MEMORY))),
         }
     })
+}
+
+/// This account's own on a volume that is for all; it may have one at the top from when that was not so.
+fn config_on_volume() -> Option<PathBuf> {
+    let top = volume()?.join("config");
+    let own = rustix::process::geteuid().as_raw();
+    match std::fs::metadata(&top).is_ok_and(|meta| meta.uid() == own) {
+        true => Some(top),
+        false => Some(own_part(volume()?).join("config")),
+    }
 }
 
 /// `~/.config/prism`, if the variable names another place and this account may have a service, which does not see it.

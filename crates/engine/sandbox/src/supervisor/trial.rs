@@ -80,6 +80,10 @@ impl Supervisor {
         if works && self.template.shares_proc {
             all.push(shared_proc());
         }
+        if let Some(lost) = crate::oom_score::no_room_above().filter(|_| self.driver.is_none()) {
+            let found = Err("work cannot count larger than its server".to_owned());
+            all.push(capability("oom-score", false, found, lost));
+        }
         all.extend(mapped_ids(self.template.owners).filter(|_| works));
         // Each part is tried in a user namespace: without, the others only say the same again.
         let no_users = parts.iter().any(|p| p.name == USERS && !p.works);

@@ -61,6 +61,9 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
 /// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
 const OF_MACHINE: [&str; 3] = ["may be missing", "processes and threads", "mounted noexec"];
 
+/// And of processes and files that it could not get rid of.
+const OF_LEFTOVERS: [&str; 2] = ["by this account", "files of other users stay"];
+
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.
 ///
 /// # Errors
@@ -76,7 +79,12 @@ pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure>
         .iter()
         .filter_map(|task| task.message.as_deref()?.lines().next());
     let is_shown = |note: &str| has_failed && table.contains(note);
-    for note in notes.filter(|note| OF_MACHINE.iter().any(|said| note.contains(said))) {
+    // A run without a server tells at its end what stays of it.
+    let stays =
+        |note: &str| !server.is_embedded && OF_LEFTOVERS.iter().any(|said| note.contains(said));
+    for note in
+        notes.filter(|note| stays(note) || OF_MACHINE.iter().any(|said| note.contains(said)))
+    {
         if !is_shown(note) {
             out.note(note);
         }

@@ -23,7 +23,7 @@ pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let private = (settings.allow_plain && has_private_tmp()).then_some(
         "warning: under PrivateTmp= each restart of this service takes /tmp away from plain tasks, later ones too: leave it out, stop the service, and run prismd end",
     );
-    let score = prism_sandbox::no_room_above().filter(|_| prism_sandbox::in_container());
+    let score = prism_sandbox::oom_score_warning().filter(|_| prism_sandbox::in_container());
     let score = score.map(|said| format!("warning: {said}"));
     let end = after_stop(settings);
     let lines: Vec<&str> = [

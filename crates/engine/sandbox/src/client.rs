@@ -118,7 +118,7 @@ pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
 
 /// Starts a supervisor and waits until it is ready (or there is one already).
 fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
-    if let Some(why) = hints::no_own_program() {
+    if let Some(why) = hints::no_supervisor() {
         return Err(RuntimeError::Unsupported(why.to_owned()));
     }
     let begin = |mut command: Command| {

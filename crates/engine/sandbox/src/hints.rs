@@ -7,7 +7,7 @@ use rustix::fs::StatVfsMountFlags;
 use crate::container::in_container;
 
 /// Where a command for a task's processes or files is to be given.
-pub fn there() -> &'static str {
+pub fn where_it_ran() -> &'static str {
     match in_container() {
         true => "in the container that it ran in",
         false => "on the machine that it ran on",
@@ -55,7 +55,7 @@ pub const NO_KEY: &str =
     "its data is encrypted with a key of this login (fscrypt v1), which sandboxes are not given";
 
 /// What to do then.
-pub const NOT_ENCRYPTED: &str = "no sandbox can be made; keep the data (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or move to fscrypt v2";
+pub const NO_KEY_ADVICE: &str = "no sandbox can be made; keep the data (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or move to fscrypt v2";
 
 /// What to do where no program may be run in the data directory.
 pub const ELSEWHERE: &str =
@@ -194,7 +194,7 @@ fn is_first_namespace() -> bool {
 }
 
 /// Why no supervisor can begin here: it is this program started again, and reads `/proc`.
-pub fn no_own_program() -> Option<&'static str> {
+pub fn no_supervisor() -> Option<&'static str> {
     if Path::new("/proc/self").symlink_metadata().is_err() {
         return Some("/proc is not mounted here: mount -t proc proc /proc");
     }

@@ -54,7 +54,7 @@ pub use container::{goes_with_container, in_container};
 pub use file_ops::{Done, FileOp, Helpers, image_error};
 pub use hints::{has_user_unit, is_noexec};
 pub use login::{Stay, ends_at_logout, own_server_ends_at_logout};
-pub use oom_score::no_room_above;
+pub use oom_score::oom_score_warning;
 pub use private::drop_default_acl;
 pub use probe::probe;
 pub use reaper::reaping_supervisors;

@@ -35,8 +35,8 @@ pub fn of_work() -> Option<u64> {
     found
 }
 
-/// What to say where the score that this process was given leaves no room for that, as in a pod that requests little of its machine.
-pub fn no_room_above() -> Option<&'static str> {
+/// What to say where the score that this process was given leaves no room above it for that of work, as in a pod that requests little of its machine.
+pub fn oom_score_warning() -> Option<&'static str> {
     (own() > 0 && own() + of_work()? > MOST).then_some(
         "at this container's memory limit the kernel may kill the server in place of a task, for both have an oom_score_adj at its end: give the pod \
          requests for cpu and memory that equal its limits, or leave out --oom-score-adj",

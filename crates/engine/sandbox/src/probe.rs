@@ -18,7 +18,7 @@ use crate::{Config, ProcessRuntime, cgroup, hints, slots};
 pub fn probe(dir: &Path) -> Vec<Capability> {
     let name = format!("doctor-{}", std::process::id());
     let own = dir.join(&name);
-    if let Some(why) = hints::no_own_program() {
+    if let Some(why) = hints::no_supervisor() {
         let lost = "nothing can run here".to_owned();
         return vec![Capability {
             lost,

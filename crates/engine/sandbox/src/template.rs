@@ -31,7 +31,7 @@ pub struct Template {
     pub shares_proc: bool,
     /// What the host's programs were when it was made; nothing where no sandbox can be.
     pub of: Option<Stamp>,
-    /// Tells it from the supervisor's others. What it is `of` does not: the host may be again as it was.
+    /// Tells it from others, also those of earlier supervisors. What it is `of` does not: the host may be again as it was.
     pub number: u64,
 }
 

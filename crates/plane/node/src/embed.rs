@@ -66,20 +66,19 @@ impl Embedded {
     }
 }
 
-/// For people: what a node with this directory, which has ended, could not end since this was last asked; and if all its work `is_over`, the
-/// files of tasks that cannot be removed.
-pub fn leftovers(data: &std::path::Path, is_over: bool) -> Vec<String> {
-    let survivors = prism_sandbox::take_survivors(&data.join("supervisor"));
-    let mut lines: Vec<String> = survivors.lines().map(str::to_owned).collect();
+/// What a node with this directory could not end since this was last asked, a line for each task.
+pub fn take_survivors(data: &std::path::Path) -> String {
+    prism_sandbox::take_survivors(&data.join("supervisor"))
+}
+
+/// Removes the files of the tasks of a node that has ended with all its work over. Answers, for people, what this account may not remove.
+pub fn remove_scratch(data: &std::path::Path) -> Option<String> {
     let scratch = data.join("worker/scratch");
-    let has_some = std::fs::read_dir(&scratch).is_ok_and(|mut all| all.next().is_some());
-    if is_over
-        && has_some
-        && let Err(RuntimeError::Unsupported(why)) = FileOp::Discard(scratch).run()
-    {
-        lines.push(why);
+    let _nothing_to_do_if_empty = std::fs::read_dir(&scratch).ok()?.next()?;
+    match FileOp::Discard(scratch).run() {
+        Err(RuntimeError::Unsupported(why)) => Some(why),
+        _ => None,
     }
-    lines
 }
 
 /// Whether what a node with this directory began still runs, though the node may be gone.

@@ -44,7 +44,7 @@ pub use api::TlsFiles;
 pub use cohort::ExpectConfig;
 pub use config::NodeConfig;
 pub use credentials::Credentials;
-pub use embed::{EmbedConfig, Embedded, embed, leftovers, still_runs};
+pub use embed::{EmbedConfig, Embedded, embed, remove_scratch, still_runs, take_survivors};
 pub use error::{JOIN_ANEW, NodeError};
 pub use host_files::EngineFiles;
 pub use joining::JoinConfig;

@@ -242,7 +242,7 @@ fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
         ),
         false => format!(
             "files that were made as another user, as with sudo, may not be removed by this account; {}: sudo rm -r '{word}'",
-            crate::hints::there()
+            crate::hints::where_it_ran()
         ),
     })
 }

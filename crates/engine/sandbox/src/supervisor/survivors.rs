@@ -83,7 +83,7 @@ fn told(survivors: &[u32]) -> String {
     format!(
         "what it began as another user ({}{more}) may not be ended by this account and runs on; {}: sudo kill {}",
         names.join(", "),
-        crate::hints::there(),
+        crate::hints::where_it_ran(),
         numbers.join(" ")
     )
 }

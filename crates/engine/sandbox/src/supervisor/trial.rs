@@ -55,7 +55,7 @@ impl Supervisor {
         let lost = match &memory {
             Err(why) if why.contains("not found") => hints::NO_TOOLS.to_owned(),
             Err(why) if why.starts_with("/bin/sh: ") => hints::NO_FILES.to_owned(),
-            Err(why) if why == hints::NO_KEY => hints::NOT_ENCRYPTED.to_owned(),
+            Err(why) if why == hints::NO_KEY => hints::NO_KEY_ADVICE.to_owned(),
             _ => hints::no_sandbox(),
         };
         let mut all = vec![capability("sandbox", true, memory, &lost)];
@@ -80,7 +80,8 @@ impl Supervisor {
         if works && self.template.shares_proc {
             all.push(shared_proc());
         }
-        if let Some(lost) = crate::oom_score::no_room_above().filter(|_| self.driver.is_none()) {
+        if let Some(lost) = crate::oom_score::oom_score_warning().filter(|_| self.driver.is_none())
+        {
             let found = Err("work cannot count larger than its server".to_owned());
             all.push(capability("oom-score", false, found, lost));
         }

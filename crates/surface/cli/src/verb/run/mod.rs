@@ -328,11 +328,13 @@ fn over(
     in_order: bool,
     out: &Out,
 ) -> Done {
-    for line in prism_node::leftovers(&home.data(), in_order && matches!(worked, Ok(Some(_)))) {
-        out.note(&line);
-    }
+    let survivors = prism_node::take_survivors(&home.data());
+    survivors.lines().for_each(|line| out.note(line));
     match worked {
         Ok(Some(exit)) => {
+            if in_order && let Some(stays) = prism_node::remove_scratch(&home.data()) {
+                out.note(&stays);
+            }
             home.mark_finished()?;
             drop(lock);
             home.prune();

@@ -1,5 +1,6 @@
 """As root and as an ordinary account, each with a server that systemd runs: sandboxes, limits, and a restart while work runs."""
 
+import contextlib
 import io
 import json
 import os
@@ -260,15 +261,37 @@ def failing():
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
 
 
-@check("doctor names the line of hardening that the service does not work with", ROOT, on="")
-def hardened():
+@contextlib.contextmanager
+def hardened(*lines):
+    """The service with these lines more, and a supervisor that began under them."""
     folder = "/run/systemd/system/prismd.service.d"
     again = "systemctl stop prismd; prismd end; systemctl daemon-reload; systemctl reset-failed; systemctl start prismd; journalctl --sync"
-    for line in ("ProcSubset=pid", "RestrictSUIDSGID=yes", "ProtectHostname=yes"):
-        run(f"mkdir {folder}; printf '[Service]\\n{line}\\n' > {folder}/hard.conf; {again}", status=None)
-        said = run("prismctl doctor", status=None)
+    os.mkdir(folder)
+    with open(f"{folder}/hard.conf", "w") as file:
+        print("[Service]", *lines, sep="\n", file=file)
+    try:
+        run(again, status=None)
+        yield
+    finally:
         run(f"rm -r {folder}; {again}")
+
+
+@check("doctor names the line of hardening that the service does not work with", ROOT, on="")
+def too_hard():
+    for line in ("ProcSubset=pid", "RestrictSUIDSGID=yes", "ProtectHostname=yes", "RestrictNamespaces=yes"):
+        with hardened(line):
+            said = run("prismctl doctor", status=None)
         assert line.split("=")[0] in said, said
+
+
+@check("sandboxes run under the hardening that the guide allows", ROOT and SANDBOXES, on="")
+def hard_enough():
+    switches = "ProtectHome NoNewPrivileges PrivateDevices ProtectClock ProtectKernelTunables ProtectKernelModules ProtectKernelLogs".split()
+    with hardened("ProtectSystem=strict", f"ReadWritePaths={DATA}", *(f"{name}=yes" for name in switches)):
+        same(run("systemctl show --value -p ProtectSystem prismd"), "strict\n", "what systemd has read")
+        run("prismctl sandbox create --cpu 500m --name hard")
+        same(python("print(6 * 7)", "hard"), "42\n", "what it prints")
+        run("prismctl sandbox rm hard")
 
 
 @check("doctor tells that the service lacks the disk of its data", ROOT, on="bullseye-root")

@@ -1,6 +1,7 @@
 //! A backup is taken while writes go on; a restore is all or nothing, wherever it breaks off; hostile backups change nothing.
 #![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
+use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,20 +118,24 @@ async fn everything(store: &dyn Store) -> Vec<(Vec<u8>, Vec<u8>)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_of_one_moment_while_writes_go_on() {
     let control = led(Arc::new(FakeStore::default())).await;
-    let stop = CancellationToken::new();
+    // So many writes beside each backup: without a bound they outrun it, and each takes longer than the last.
+    let (burst, allowed) = (50, Arc::new(tokio::sync::Semaphore::new(0)));
     let writes = tokio::spawn({
-        let (control, stop) = (control.clone(), stop.clone());
+        let (control, allowed) = (control.clone(), allowed.clone());
         async move {
             let mut n = 0;
-            while !stop.is_cancelled() {
+            while let Ok(permit) = allowed.acquire().await {
+                permit.forget();
                 control.propose(job(n, 2000), None).await.unwrap();
                 n += 1;
             }
-            n
         }
     });
-    let mut last = 0;
-    for _ in 0..8 {
+    let (mut last, mut seen) = (0, BTreeSet::from([0]));
+    // Only backups that find more jobs count: on a busy machine many can be over before the next write.
+    while seen.len() <= 8 {
+        assert!(!writes.is_finished(), "the writes broke off");
+        allowed.add_permits(burst - allowed.available_permits());
         let bytes = taken(&control).await;
         let mut reader = Reader::open(&bytes[..]).unwrap();
         let revision = reader.head().revision;
@@ -145,9 +150,10 @@ async fn a_backup_is_of_one_moment_while_writes_go_on() {
         // Each job was committed with its file: a backup that mixes moments has one without the other.
         let state = State::load(state).unwrap();
         assert_eq!(state.jobs().count(), blobs);
+        seen.insert(blobs);
     }
-    stop.cancel();
-    assert!(writes.await.unwrap() > 0);
+    allowed.close();
+    writes.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Input and signals for a command whose output is followed.
 
+use std::cell::Cell;
 use std::io::Read;
 use std::time::{Duration, Instant};
 
@@ -35,8 +36,8 @@ pub(super) struct Beside<'a> {
 }
 
 impl Beside<'_> {
-    /// Feeds our standard input.
-    pub(super) async fn input(&self) -> Failure {
+    /// Feeds our standard input. Once it has set `is_lost`, its failure follows.
+    pub(super) async fn input(&self, is_lost: &Cell<bool>) -> Failure {
         if self.stdin {
             let mut pieces = read_ahead();
             loop {
@@ -45,6 +46,7 @@ impl Beside<'_> {
                 match self.feed(piece.unwrap_or_default(), last).await {
                     // Whoever types sees what has arrived.
                     Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
+                        is_lost.set(true);
                         return self.input_lost().await;
                     }
                     // A command that ended or closed its input takes no more; its exit tells the rest.

@@ -131,7 +131,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
         None
     };
     let mut missed = Missed::default();
-    let heard = Cell::new(false);
+    let (heard, input_is_lost) = (Cell::new(false), Cell::new(false));
     let output = async {
         while let Some(output) = stream.next().await? {
             match output {
@@ -148,6 +148,8 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
                         return Err(unread);
                     }
                 }
+                // It was told to end for that, and its end can overtake the answer: the loss is what has to be said.
+                ExecOutput::Exit(_) if input_is_lost.get() => std::future::pending().await,
                 ExecOutput::Exit(exit) => return Ok(exit),
             }
         }
@@ -159,7 +161,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
     };
     let ended = tokio::select! {
         ended = output => ended,
-        failure = beside.input() => Err(failure),
+        failure = beside.input(&input_is_lost) => Err(failure),
         failure = beside.signals() => Err(failure),
         never = full_disk::tell(beside.server, beside.sandbox, &heard, out) => match never {},
     };

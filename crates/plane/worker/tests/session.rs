@@ -14,10 +14,10 @@ use std::time::Duration;
 use prism_link::{AssignedTask, ControlEnd, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, RunEvent};
 use prism_runtime_kit::{NoFiles, Script};
-use prism_spec::{JobSpec, parse_file};
+use prism_spec::{JobSpec, parse_file, parse_sandbox_wire};
 use prism_types::{
-    ExitStatus, JobId, LEASE_KILL, Millis, Name, NodeId, RunId, RunReport, StopCause, TaskRef,
-    TimeMs,
+    ExitStatus, JobId, LEASE_KILL, Millis, Name, NodeId, RunId, RunReport, SandboxId, StopCause,
+    TaskRef, TimeMs,
 };
 use prism_worker::{Config, Worker, WorkerError};
 use tokio_util::sync::CancellationToken;
@@ -246,6 +246,51 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
         ToControl::Returned(_)
     ) {}
     assert_eq!(script.renewed.lock().unwrap().len(), before);
+    shutdown.cancel();
+    session.await.unwrap();
+}
+
+/// The next supervisor tells again what the last could not forget. By then the sandbox may be placed for its next start.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_sandbox_is_passed_on_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = Arc::new(Script::default());
+    let mut worker = opened(&script, dir.path(), 2_000);
+    let (mut control, end) = prism_link::pair();
+    let shutdown = CancellationToken::new();
+    let stop = shutdown.clone();
+    let session = tokio::spawn(async move { worker.run(end, stop).await });
+
+    let nothing = ToWorker::Desired {
+        tasks: Vec::new(),
+        sandboxes: Vec::new(),
+    };
+    control.to_worker.try_send(nothing).unwrap();
+    let [first, second] = [1, 2].map(|n| SandboxId::new(n, 7));
+    let spec = Arc::new(parse_sandbox_wire(b"{}").unwrap());
+    for id in [first, second] {
+        let order = ToWorker::SandboxStart(vec![(id, spec.clone())]);
+        control.to_worker.try_send(order).unwrap();
+    }
+    eventually("both are launched", || {
+        script.launched.lock().unwrap().len() == 2
+    })
+    .await;
+    let exited = |id| RunEvent::Exited {
+        id: RunId::sandbox(id),
+        report: report(),
+    };
+    script.tell([first, first, second].map(exited).into());
+    let mut ended = Vec::new();
+    while !ended.contains(&second) {
+        let told = tokio::time::timeout(LIMIT, control.from_worker.recv());
+        if let ToControl::Sandbox { id, .. } = told.await.unwrap().unwrap() {
+            ended.push(id);
+        }
+    }
+    assert_eq!(ended, [first, second]);
+    let forgotten = [first, first, second].map(RunId::sandbox);
+    assert_eq!(*script.forgotten.lock().unwrap(), forgotten);
     shutdown.cancel();
     session.await.unwrap();
 }

@@ -8,7 +8,7 @@ use prism_types::{RunId, RunReport, StopCause, TaskRef, TimeMs};
 
 use super::Worker;
 use crate::launch;
-use crate::sandboxes::{Run, parse};
+use crate::sandboxes::{Phase, Run, parse};
 
 impl Worker {
     pub(super) fn on_events(&mut self, batch: Vec<RunEvent>) {
@@ -40,10 +40,14 @@ impl Worker {
                     }
                     None => match parse(&id) {
                         Some(Run::Sandbox(sandbox)) => {
-                            self.reports.push(ToControl::Sandbox {
-                                id: sandbox,
-                                status: SandboxStatus::Exited(report),
-                            });
+                            // A supervisor that died before it could forget leaves this to be told again. The control plane would take it
+                            // for the end of the next start, which may be on its way here.
+                            if self.shared.table.phase(sandbox) != Some(Phase::Stopped) {
+                                self.reports.push(ToControl::Sandbox {
+                                    id: sandbox,
+                                    status: SandboxStatus::Exited(report),
+                                });
+                            }
                             self.sandbox_over(sandbox);
                         }
                         Some(Run::Exec(sandbox, exec)) => {

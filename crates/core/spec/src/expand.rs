@@ -15,13 +15,11 @@ pub const TASK_DIR: &str = "/work";
 /// The search path of every task that does not set its own.
 pub const TASK_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Variables by which libraries and languages take a number of threads.
+/// Variables by which libraries and languages take a number of threads. OpenBLAS, MKL and numexpr go by that of OpenMP; their own would
+/// count above it, also when the program sets it.
 const THREADS: &[&str] = &[
     "GOMAXPROCS",
-    "MKL_NUM_THREADS",
-    "NUMEXPR_NUM_THREADS",
     "OMP_NUM_THREADS",
-    "OPENBLAS_NUM_THREADS",
     "PYTHON_CPU_COUNT",
     "RAYON_NUM_THREADS",
 ];

@@ -31,11 +31,13 @@ pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use quantity::{Bytes, MilliCpu, QuantityError, Resources};
 pub use reason::{Outcome, Reason, Rejection};
-pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
+pub use report::{
+    ExitStatus, LEFT_RUNNING, RAN_OUT, RunReport, StopCause, exit_text, may_lack_work, signal_text,
+};
 pub use scope::{Noun, Scope, Verb};
 pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};
-pub use telling::{telling, telling_line, telling_with};
+pub use telling::{names_error, telling, telling_line, telling_with};
 pub use time::{Millis, TimeMs, parse_duration};
 
 /// String labels on nodes, jobs and sandboxes, in stable order.

@@ -129,3 +129,16 @@ impl RunReport {
         }
     }
 }
+
+/// How the detail of a report begins to say that programs of the run were ended after its command.
+pub const LEFT_RUNNING: &str = "it ended and left";
+
+/// What the detail of a report says of memory that was lacking for others too, whatever the run's own limit.
+pub const RAN_OUT: &str = "ran out";
+
+/// Whether the detail of a run that ended well says that some of its work may not be done or kept, which its output does not show.
+pub fn may_lack_work(detail: &str) -> bool {
+    ["may be missing", "could not be kept", LEFT_RUNNING]
+        .iter()
+        .any(|said| detail.contains(said))
+}

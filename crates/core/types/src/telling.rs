@@ -7,12 +7,7 @@ use crate::{Reason, signal_text};
 
 /// The line of a program's last words that names the error. Empty if there is none.
 pub fn telling_line(text: &str) -> &str {
-    let said: Vec<&str> = text
-        .lines()
-        // What a progress bar has written over is not shown.
-        .map(|line| line.trim_end().rsplit('\r').next().unwrap_or_default())
-        .filter(|line| !line.trim().is_empty())
-        .collect();
+    let said = lines_of(text);
     // Of those that say nothing else, how they are used, or the last one with a word in it.
     let usage = || said.iter().copied().find(|line| beside::is_usage(line));
     let words = || said.iter().copied().rfind(|line| has_words(line));
@@ -22,6 +17,20 @@ pub fn telling_line(text: &str) -> &str {
         .or(said.last().copied())
         .unwrap_or_default()
         .trim_start()
+}
+
+/// Whether a program's last words are more than warnings and the like.
+pub fn names_error(text: &str) -> bool {
+    let said = lines_of(text);
+    tools::told(&said).is_some() || said.iter().any(|line| beside::is_usage(line))
+}
+
+fn lines_of(text: &str) -> Vec<&str> {
+    text.lines()
+        // What a progress bar has written over is not shown.
+        .map(|line| line.trim_end().rsplit('\r').next().unwrap_or_default())
+        .filter(|line| !line.trim().is_empty())
+        .collect()
 }
 
 fn has_words(line: &str) -> bool {

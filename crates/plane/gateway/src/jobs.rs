@@ -1,5 +1,6 @@
 //! `/jobs`: listing, reading, and the verbs that change one.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -228,6 +229,16 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         ))
         .detail("field", "tasks")
     };
+    let listed = match spec.map(|spec| &spec.work) {
+        Some(Work::List { tasks }) => &tasks[..],
+        _ => &[],
+    };
+    let names = listed.iter().zip(0..);
+    let names: HashMap<&str, u32> = names
+        .filter_map(|(task, index)| Some((task.name.as_ref()?.as_str(), index)))
+        .collect();
+    // A range is the list of its numbers, which may be names.
+    let index_of = |number: u32| names.get(&*number.to_string()).copied().unwrap_or(number);
     let mut all = Vec::new();
     for part in text.split(',').map(str::trim) {
         if let Some(index) = spec.and_then(|spec| task_of(spec, part)) {
@@ -240,7 +251,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         if last < first {
             return Err(wrong(part));
         }
-        all.extend((first..=last).take(NAMED + 1));
+        all.extend((first..=last).take(NAMED + 1).map(index_of));
         if all.len() > NAMED {
             return Err(Refusal::invalid(format!(
                 "tasks: more than {NAMED} are named; name fewer, or none for all"

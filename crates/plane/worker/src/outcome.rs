@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use prism_link::{Stream, TaskOutcome};
 use prism_spec::Last;
-use prism_types::{RunReport, StopCause, TaskRef, telling_line};
+use prism_types::{RunReport, StopCause, TaskRef, names_error, telling_line};
 
 use crate::logs;
 use crate::metrics::Wanted;
@@ -87,7 +87,10 @@ pub(crate) fn collect(
     };
     let failed = report.failure().is_some() && report.cause != StopCause::Requested;
     let tail = match (failed, report.stderr_bytes, report.stdout_bytes) {
-        (true, 1.., _) => last_words(&read(Stream::Stderr, WORDS_MAX)),
+        (true, 1.., 0) => last_words(&read(Stream::Stderr, WORDS_MAX)),
+        (true, 1.., 1..) => with_error(last_words(&read(Stream::Stderr, WORDS_MAX)), || {
+            last_words(&read(Stream::Stdout, WORDS_MAX))
+        }),
         (true, 0, 1..) => last_words(&read(Stream::Stdout, WORDS_MAX)),
         _ => String::new(),
     };
@@ -188,6 +191,29 @@ fn last_words(bytes: &[u8]) -> String {
         true => with,
         false => told.to_owned(),
     }
+}
+
+/// The last words of standard error; where these only warn, with the error that standard output names.
+fn with_error(errors: String, output: impl FnOnce() -> String) -> String {
+    if names_error(&errors) {
+        return errors;
+    }
+    let output = output();
+    let told = telling_line(&output);
+    let small = told.to_lowercase();
+    let words = ["error", "fatal", "fail", "cannot", "not found", "missing"];
+    if !words.iter().any(|word| small.contains(word)) {
+        return errors;
+    }
+    let told = &told[..told.floor_char_boundary(TAIL_MAX / 2)];
+    let rest = end(errors.trim_end(), TAIL_MAX - told.len() - 2);
+    // Half a line could be taken for the error.
+    let is_cut = rest.len() < errors.trim_end().len();
+    let rest = match rest.split_once('\n') {
+        Some((_, whole)) if is_cut => whole,
+        _ => rest,
+    };
+    format!("{rest}\n{told}\n")
 }
 
 /// A text without what colours it on a terminal (`ESC [ … letter`), which would be taken for words.

@@ -111,7 +111,8 @@ fn look() -> Input {
             Held::Outside if is_ready(QUIET) => Input::Pipe,
             Held::Elsewhere | Held::Outside => Input::Doubtful,
         },
-        FileType::Socket => doubtful(is_ready(GRACE) && waiting() > 0),
+        // Node gives its children such; who has written nothing yet may still do so.
+        FileType::Socket => doubtful(!is_ready(GRACE) || waiting() > 0),
         _ => Input::Nothing,
     }
 }

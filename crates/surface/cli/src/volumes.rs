@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec};
+use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec, Work};
 
 use crate::output::text::quoted;
 
@@ -11,12 +11,40 @@ use crate::output::text::quoted;
 /// # Errors
 /// When there is nothing at a relative one.
 pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
+    let named = named_in_place(&submission.spec);
+    submission.spec.volumes.extend(named);
     let volumes = submission.spec.volumes.iter_mut().enumerate();
     volumes.into_iter().try_for_each(|(n, volume)| {
         let found = find(volume, directory);
         volume.path = found.map_err(|why| format!("volumes[{n}]: {}: {why}", volume.path))?;
         Ok(())
     })
+}
+
+/// Volumes such as `results/one`, which tasks see as `one`, once more at that path where a command names it: what is written there would be lost.
+fn named_in_place(spec: &JobSpec) -> Vec<VolumeSpec> {
+    let words: Vec<&String> = match &spec.work {
+        Work::Array { command, .. } | Work::Map { command, .. } => command.iter().collect(),
+        Work::List { tasks } => tasks.iter().flat_map(|task| &task.command).collect(),
+        Work::Sweep(sweep) => sweep.runners.iter().flat_map(|r| &r.command).collect(),
+    };
+    let again = |volume: &VolumeSpec| {
+        let path = volume.path.trim_start_matches("./").trim_end_matches('/');
+        let (above, name) = path.rsplit_once('/')?;
+        let is_plain = |part: &str| !["", ".", "..", "~"].contains(&part);
+        let at = format!("{TASK_DIR}/{path}");
+        let is_covered = |other: &VolumeSpec| Path::new(&at).starts_with(&other.at);
+        let is_wanted = above.split('/').all(is_plain)
+            && volume.at == format!("{TASK_DIR}/{name}")
+            && !spec.volumes.iter().any(is_covered)
+            && words.iter().any(|word| word.contains(path));
+        is_wanted.then(|| VolumeSpec {
+            at,
+            ..volume.clone()
+        })
+    };
+    let room = prism_spec::limits::VOLUMES_MAX.saturating_sub(spec.volumes.len());
+    spec.volumes.iter().filter_map(again).take(room).collect()
 }
 
 fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {

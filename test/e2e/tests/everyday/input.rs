@@ -135,3 +135,15 @@ fn what_runs_once_prints_as_it_does_by_hand() {
     assert_eq!(ran.stdout.lines().collect::<Vec<_>>(), numbers);
     assert!(ran.stderr.contains("said\n"), "{}", ran.stderr);
 }
+
+/// As Node gives its children one, into which it may write later.
+#[test]
+fn a_silent_socket_is_said_not_to_be_sent() {
+    let place = Place::new();
+    let (_kept, given) = std::os::unix::net::UnixStream::pair().expect("sockets");
+    let mut command = place.command("prismctl");
+    command.args(["run", "--", "wc", "-l"]);
+    let ran = command.stdin(std::os::fd::OwnedFd::from(given)).output();
+    let said = String::from_utf8_lossy(&ran.expect("prismctl runs").stderr).into_owned();
+    assert!(said.contains("--stdin sends it"), "{said}");
+}

@@ -15,8 +15,14 @@ fn what_a_script_began_has_time_to_end_and_else_is_named() {
 
     let text = "job: daemon\ngrace: 1s\ncommand: sleep 600 & echo begun";
     submitted(&server, text).expect(0);
-    let said = server.ctl(&["job", "results", "daemon"]).expect(0).stdout;
-    assert!(said.contains("left a program running (sleep)"), "{said}");
+    let left = "left a program running (sleep)";
+    for verb in ["results", "get"] {
+        let said = server.ctl(&["job", verb, "daemon"]).expect(0).stdout;
+        assert!(said.contains(left), "{said}");
+    }
+    let by_hand = ["run", "--", "sleep 600 >/dev/null 2>&1 & echo begun"];
+    let said = server.ctl(&by_hand).expect(0).stderr;
+    assert!(said.contains(left), "{said}");
 }
 
 #[test]
@@ -224,4 +230,63 @@ fn an_item_is_one_word_where_it_is_assigned_or_written_to() {
     place.ctl(&["run", "--map", "list", "--", line]).expect(0);
     let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
     assert_eq!(printed, "in/a echo b\n[lr=a][echo][b]");
+}
+
+#[test]
+fn an_item_is_one_word_also_behind_a_command_in_its_word() {
+    let place = Place::new();
+    place.write("list", "a b\n");
+    let line = "d=$(echo 1 2) f=`echo 3`$((2 * 2))/{item}; echo \"$d $f\" >| $(echo 5)-{item}; cat '5-a b'; \
+                printf '[%s]' \"$(g={item}; echo $g)\" $(true)x={item}";
+    place.ctl(&["run", "--map", "list", "--", line]).expect(0);
+    let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
+    assert_eq!(printed, "1 2 34/a b\n[a b][x=a][b]");
+}
+
+#[test]
+fn a_range_of_tasks_is_the_list_of_its_numbers_where_these_are_names() {
+    let server = Server::start();
+    let task = |name| format!("{{name: '{name}', command: sleep 600}}");
+    let tasks = ["1", "2", "3"].map(task).join(", ");
+    let text = format!("job: chr\ntasks: [{tasks}]\n{SMALL}");
+    let file = server.place.write("chr.yaml", text);
+    server.ctl(&["job", "submit", &file]).expect(0);
+    server
+        .ctl(&["job", "cancel", "chr", "--task", "1-2"])
+        .expect(0);
+    let cancelled = [
+        "job",
+        "results",
+        "chr",
+        "--state",
+        "CANCELLED",
+        "-o",
+        "ndjson",
+    ];
+    let listed = prism_e2e::until("two that are cancelled", || {
+        Some(server.ctl(&cancelled).expect(0).stdout).filter(|all| all.lines().count() == 2)
+    });
+    assert!(!listed.contains("\"index\":2"), "{listed}");
+}
+
+#[test]
+fn a_warning_is_no_reason_where_standard_output_has_one() {
+    let server = Server::start();
+    let text = "job: ages\ncommand: |
+  python3 -c 'import warnings; warnings.warn(\"old\", FutureWarning); print(\"Error: no column age\"); exit(2)'";
+    submitted(&server, text).expect(1);
+    let said = server.ctl(&["job", "results", "ages"]).expect(0).stdout;
+    assert!(said.contains("Error: no column age"), "{said}");
+}
+
+#[test]
+fn a_volume_is_also_at_the_relative_path_that_the_command_names() {
+    let place = Place::new();
+    let folder = place.work().join("results/one");
+    std::fs::create_dir_all(&folder).expect("a folder");
+    let line = "mkdir -p results/one; echo 1 > results/one/a; echo 2 > one/b";
+    place
+        .ctl(&["run", "--volume", "results/one", "--", line])
+        .expect(0);
+    assert!(folder.join("a").exists() && folder.join("b").exists());
 }

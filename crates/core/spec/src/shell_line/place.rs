@@ -40,7 +40,8 @@ pub(super) struct Place {
     escapes: bool,
     /// Where the last value ends.
     value_end: usize,
-    role: Role,
+    /// One for each [`In::Words`] of `inside`.
+    roles: Vec<Role>,
 }
 
 impl Place {
@@ -53,7 +54,7 @@ impl Place {
             before: ' ',
             escapes: false,
             value_end: 0,
-            role: Role::default(),
+            roles: vec![Role::default()],
         }
     }
 
@@ -67,8 +68,9 @@ impl Place {
 
     /// Writes a value, as data.
     pub fn value(&mut self, value: &str) {
+        let is_one_word = |role: &Role| role.is_one_word(&self.out);
         let mut text = match self.now() {
-            In::Words(_) if self.role.is_one_word(&self.out) => one_word(value),
+            In::Words(_) if self.roles.last().is_some_and(is_one_word) => one_word(value),
             In::Words(_) | In::Numbers(_) | In::Ticks | In::Word => words(value),
             In::Double => with_backslashes(value, "\\\"$`"),
             In::Single => value.replace('\'', "'\\''"),
@@ -98,7 +100,15 @@ impl Place {
     }
 
     fn leave(&mut self) {
-        self.inside.pop();
+        if let Some(In::Words(_)) = self.inside.pop() {
+            self.roles.pop();
+        }
+    }
+
+    /// A command within a word begins after the character that is read.
+    fn enter_command(&mut self) {
+        self.inside.push(In::Words(0));
+        self.roles.push(Role::at(self.out.len() + 1));
     }
 
     fn pass(&mut self, c: char) {
@@ -116,8 +126,8 @@ impl Place {
         if self.now() == In::Comment && c == '\n' {
             self.leave();
         }
-        if matches!(self.now(), In::Words(_)) {
-            self.role.pass(c, &self.out);
+        if let (In::Words(_), Some(role)) = (self.now(), self.roles.last_mut()) {
+            role.pass(c, &self.out);
         }
         match (self.now(), c) {
             (In::Document, '\n') => self.line_of_document(),
@@ -127,7 +137,7 @@ impl Place {
             (In::Comment | In::Single, _) => {}
             (_, '\\') => self.escapes = true,
             (In::Escaped, _) => {}
-            (_, '(') if before == '$' => self.inside.push(In::Words(0)),
+            (_, '(') if before == '$' => self.enter_command(),
             (In::Double | In::Document, _) => {}
             (_, '"') => self.inside.push(In::Double),
             (_, '\'') if before == '$' => self.inside.push(In::Escaped),
@@ -172,7 +182,8 @@ impl Place {
     fn tick(&mut self) {
         let Some(at) = self.inside.iter().position(|i| *i == In::Ticks) else {
             if !matches!(self.now(), In::Single | In::Escaped | In::Comment) {
-                self.inside.extend([In::Ticks, In::Words(0)]);
+                self.inside.push(In::Ticks);
+                self.enter_command();
             }
             return;
         };

@@ -17,11 +17,22 @@ pub(super) struct Role {
 }
 
 impl Role {
+    /// That of a command which begins here.
+    pub fn at(start: usize) -> Self {
+        Self {
+            start,
+            ..Self::default()
+        }
+    }
+
     /// Reads a character outside of quotes, which follows `line`.
     pub fn pass(&mut self, c: char, line: &str) {
         let word = self.word(line);
         match c {
-            ';' | '&' | '|' | '(' | '`' | '\n' => *self = Self::default(),
+            // A command within the word has a role of its own.
+            '(' if line.ends_with('$') => return,
+            '&' | '|' if line.ends_with(['<', '>']) => {}
+            ';' | '&' | '|' | '(' | '\n' => *self = Self::default(),
             '<' | '>' => self.is_redirected = true,
             ' ' | '\t' if word.is_empty() => {}
             ' ' | '\t' => {

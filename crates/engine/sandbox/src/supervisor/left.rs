@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process;
 use prism_sys::table::State;
+use prism_types::LEFT_RUNNING;
 
 use super::killing::orphans_of;
 use super::run::Kind;
@@ -95,7 +96,7 @@ fn told(rest: &[u32]) -> String {
         n => (format!("{n} programs"), "were"),
     };
     format!(
-        "it ended and left {many} running ({}), which {they} ended: a script waits for what it began with `wait`",
+        "{LEFT_RUNNING} {many} running ({}), which {they} ended: a script waits for what it began with `wait`",
         names.join(", ")
     )
 }

@@ -15,7 +15,7 @@ use prism_types::TaskState;
 use crate::listing::pages;
 use crate::output::Out;
 use crate::server::{Server, typed};
-use crate::unsent::Origin;
+use crate::unsent::{NO_FILE, Origin};
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
 use words::{IN_PROJECT, NO_MODULE, says};
@@ -59,6 +59,9 @@ fn note_missing_of(
         return out.note(&format!(
             "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits"
         ));
+    }
+    if said(NO_FILE) && said(&["/dev/fd/"]) {
+        return out.note("what <(…) gives is a pipe of your shell, which no task has: write it to a file, or quote the line: bash -c '… <(…)'");
     }
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(

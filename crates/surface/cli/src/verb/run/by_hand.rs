@@ -4,7 +4,7 @@ use std::io::{Seek, Write};
 
 use prism_api::Stream;
 use prism_spec::Work;
-use prism_types::TaskState;
+use prism_types::{TaskState, may_lack_work};
 
 use super::drive::Drive;
 use super::result;
@@ -63,7 +63,7 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
 }
 
 /// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
-const OF_MACHINE: [&str; 3] = ["may be missing", "processes and threads", "mounted noexec"];
+const OF_MACHINE: [&str; 2] = ["processes and threads", "mounted noexec"];
 
 /// And of processes and files that it could not get rid of.
 const OF_LEFTOVERS: [&str; 2] = ["by this account", "files of other users stay"];
@@ -86,9 +86,8 @@ pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure>
     // A run without a server tells at its end what stays of it.
     let stays =
         |note: &str| !server.is_embedded && OF_LEFTOVERS.iter().any(|said| note.contains(said));
-    for note in
-        notes.filter(|note| stays(note) || OF_MACHINE.iter().any(|said| note.contains(said)))
-    {
+    let of_machine = |note: &str| OF_MACHINE.iter().any(|said| note.contains(said));
+    for note in notes.filter(|note| may_lack_work(note) || stays(note) || of_machine(note)) {
         if !is_shown(note) {
             out.note(note);
         }

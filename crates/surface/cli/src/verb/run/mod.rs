@@ -62,10 +62,10 @@ when that was a `prismd dev` that has ended, it starts a node of its own in this
 process, which keeps its data in $XDG_STATE_HOME/prism/run and leaves nothing
 running. Interrupted or killed at any moment, the same command goes on where it
 stood, and each task's result is recorded once. What counts is the content of
-the file and of the files it names: when that changes, it is another run; but
-of a sweep that only has more points now, only the new ones run, and with other
-limits only what did not complete. It starts anew once a job that it is to run
-after has been started anew.
+the file and of the files it sends, not of volumes: when that changes, it is
+another run; but of a sweep that only has more points now, only the new ones
+run, and with other limits only what did not complete. It starts anew once a job
+that it is to run after has been started anew.
 
 Exit codes: 0 all went well, 3 some tasks failed, 1 it failed, 130 interrupted
 (and saved), 141 the reader of one command's output ended, which cancels it.")]

@@ -29,6 +29,7 @@ def scratch():
 
 @check("the server of an account starts, and leaves the context in use alone", not ROOT)
 def start():
+    assert "sudo prismctl token create" in " ".join(run("prismctl info", status=None).split()), "how to use the machine's"
     run("prismctl context add lab --api http://127.0.0.1:9")
     assert "sudo systemctl start" in " ".join(run("prismctl --timeout 1s job ls", status=None).split()), "whom it is told to start"
     run("systemctl --user set-environment PRISM_ALLOW_PLAIN=true && systemctl --user enable --now prismd")
@@ -162,6 +163,27 @@ def memory_of_child():
     same((found["status"], found.get("reason")), ("FAILED", "out_of_memory"), "status and reason")
 
 
+@check("a task that is killed within its limit is not said to have hit it", ROOT, on="bookworm-root")
+def memory_of_all():
+    submit("group", ["true"], resources=SMALL)
+    result("group")
+    limits = "$(find /sys/fs/cgroup/prism -mindepth 2 -maxdepth 2 -name memory.max)"
+    run(f"for f in {limits}; do echo 120M > $f; done")
+    submit("within", ["python3", "-c", "b = b'x' * (200 << 20)"], resources={"cpu": "500m", "memory": "300Mi"})
+    found = result("within")
+    run(f"for f in {limits}; do echo max > $f; done")
+    assert found.get("reason") == "out_of_memory" and "ran out" in found["message"], found
+
+
+@check("a node tells the machine's new name", ROOT, on="bullseye-root")
+def renamed():
+    name = run("hostname").strip()
+    run("hostname renamed")
+    until(lambda: "renamed" in run("prismctl node ls -o json"), "the new name")
+    run(f"hostname {name}")
+    until(lambda: "renamed" not in run("prismctl node ls -o json"), "the old name")
+
+
 @check("200m of a processor is a fifth of one", on="bookworm-anna")
 def processor():
     code = """
@@ -274,6 +296,7 @@ def failing():
     said = " ".join(run("prismctl doctor", status=None).split())
     run(f"sed -i '$d' {settings} && systemctl restart prismd")
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
+    assert "systemctl start prismd" in said, said
 
 
 @contextlib.contextmanager

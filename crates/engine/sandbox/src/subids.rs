@@ -144,7 +144,8 @@ pub fn has_other_group() -> bool {
     own.is_some() && own != outside("/proc/self/gid_map")
 }
 
-fn name_of(uid: u32) -> Option<String> {
+/// The name of the account with an id.
+pub fn name_of(uid: u32) -> Option<String> {
     account(uid).map(|(name, _)| name)
 }
 

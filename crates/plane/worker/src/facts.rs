@@ -28,7 +28,7 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         memory: Bytes(memory().map_or(0, |(_, total)| total)),
         disk: Bytes(disk),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        hostname: text(uname.nodename()),
+        hostname: hostname(),
         sandbox: missing
             .iter()
             .map(|c| format!("{}: {}; {}", c.name, c.found, c.lost))
@@ -37,6 +37,12 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         images: Vec::new(),
         allow_plain,
     }
+}
+
+/// The machine's name, which may change at any time.
+pub(crate) fn hostname() -> String {
+    let uname = rustix::system::uname();
+    uname.nodename().to_string_lossy().into_owned()
 }
 
 /// Whether sandboxes can be made.
@@ -106,6 +112,20 @@ pub fn memory() -> Option<(u64, u64)> {
             .filter(|own| own.1 < machine.1)
             .unwrap_or(machine),
     )
+}
+
+/// The same, but of the machine where that is fuller and has not the room that the limit leaves: a limit reserves nothing.
+fn scarcest_memory() -> Option<(u64, u64)> {
+    Some(scarcer(memory()?, of_machine()?))
+}
+
+fn scarcer(own: (u64, u64), machine: (u64, u64)) -> (u64, u64) {
+    let free = |(used, total): (u64, u64)| total.saturating_sub(used);
+    let part = |(used, total): (u64, u64)| used as f64 / total as f64;
+    match free(machine) < free(own) && part(machine) > part(own) {
+        true => machine,
+        false => own,
+    }
 }
 
 /// What the control groups allow that this process is in: that which is seen as the root of its tree, as in a container, and with cgroup
@@ -239,7 +259,7 @@ impl Meter {
             _ => None,
         };
         self.last = now;
-        let memory = memory();
+        let memory = scarcest_memory();
         let disk = disk(&self.data_dir);
         let above = |reading: Option<(u64, u64)>, limit: f64| {
             reading.is_some_and(|(used, total)| total > 0 && used as f64 > limit * total as f64)
@@ -315,6 +335,13 @@ mod tests {
     fn cached_files_and_inodes_are_not_in_use() {
         let stat = "anon 1\ninactive_file 20\nactive_file 300\nslab_reclaimable 4000\nslab_unreclaimable 5\n";
         assert_eq!(cache_in(stat), 4320);
+    }
+
+    #[test]
+    fn a_limit_does_not_hide_that_the_machine_is_full() {
+        assert_eq!(scarcer((30, 1000), (1800, 2000)), (1800, 2000));
+        assert_eq!(scarcer((30, 1000), (90_000, 100_000)), (30, 1000));
+        assert_eq!(scarcer((900, 1000), (1000, 2000)), (900, 1000));
     }
 
     #[test]

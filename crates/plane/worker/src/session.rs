@@ -110,6 +110,8 @@ pub struct Worker {
     has_unknown: bool,
     /// Those that held as this session began.
     limits: (Option<u64>, u32),
+    /// As it was told last: `doctor` finds the node of a machine by it.
+    hostname: String,
     /// The disk that was free at the last greeting.
     offered_disk: u64,
     /// What the last greeting knew of [`Config::granted`].
@@ -228,6 +230,7 @@ impl Worker {
             unclaimed: BTreeSet::new(),
             has_unknown: false,
             limits: crate::facts::limits(),
+            hostname: crate::facts::hostname(),
             offered_disk: 0,
             granted: None,
             meter,
@@ -374,6 +377,7 @@ impl Worker {
         let is_granted_more = *self.shared.config.granted.borrow() != self.granted;
         if is_granted_more
             || self.has_more_disk()
+            || self.hostname != crate::facts::hostname()
             || self.look_again.is_some_and(|at| at <= Instant::now())
         {
             self.greet_again();

@@ -69,12 +69,16 @@ pub fn unknown_server() -> Option<String> {
     })
 }
 
+/// Whether Prism was installed with a service, and systemd runs.
+fn has_service() -> bool {
+    let there = |path: &str| std::path::Path::new(path).exists();
+    there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system")
+}
+
 /// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,
 /// or the machine's.
 pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
-    let there = |path: &str| std::path::Path::new(path).exists();
-    let service = there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system");
-    match (service, rustix::process::geteuid().is_root(), is_own) {
+    match (has_service(), rustix::process::geteuid().is_root(), is_own) {
         (false, true, _) if crate::dirs::has_settings() => "prismd --config /etc/prism/prism.toml",
         (false, ..) => otherwise,
         (true, true, _) => "systemctl start prismd",
@@ -83,15 +87,35 @@ pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     }
 }
 
-/// What to do about the server that was at an address. To an account that is the machine's, unless it has one of its own,
+/// The command that starts the server that was at an address. To an account that is the machine's, unless it has one of its own,
 /// whose service takes any port.
+fn start_of(address: &str) -> &'static str {
+    let has_own = server_data().is_some_and(|data| data.exists());
+    how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"))
+}
+
+/// The same if that is a service of this machine, and nothing listens there.
+pub fn start_of_stopped_service(address: &str) -> Option<&'static str> {
+    let is_down =
+        crate::context::on_loopback(address).is_some() && !crate::context::answers_here(address);
+    Some(start_of(address)).filter(|start| is_down && start.contains("systemctl"))
+}
+
+/// How an ordinary account gets to use the machine's server, if that runs.
+pub fn how_to_share_machine() -> Option<&'static str> {
+    let is_account = has_service() && !rustix::process::geteuid().is_root();
+    (is_account && crate::context::answers_here("127.0.0.1:8008")).then_some(
+        "use this machine's with a token: `sudo prismctl token create NAME`, then `prismctl context add machine --api http://127.0.0.1:8008 --token-file FILE`",
+    )
+}
+
+/// What to do about the server that was at an address.
 pub fn how_to_start_again(address: &str) -> String {
     let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_node::is_running(&own);
     if crate::context::on_loopback(address).is_some() && server_data().is_some_and(is_worker_now) {
         return "this machine is a worker: run the command on its server, or name that with --api or --context".to_owned();
     }
-    let has_own = server_data().is_some_and(|data| data.exists());
-    let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
+    let start = start_of(address);
     let why = match start.contains("systemctl") {
         true => "; if it does not start, `prismctl doctor` says why",
         false => "",

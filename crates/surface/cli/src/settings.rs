@@ -8,7 +8,7 @@ use prism_types::{Fault, Millis, Name, nearest, parse_duration};
 use crate::context::{self, Contexts, Trusted};
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
-use crate::own_node::{how_to_start, node_of_machine};
+use crate::own_node::{how_to_share_machine, how_to_start, node_of_machine};
 
 /// Flags that every verb takes.
 #[derive(Args, Clone, Debug, Default)]
@@ -247,9 +247,9 @@ pub fn no_server(job: Option<&str>) -> Failure {
     }
     let start = how_to_start("prismd dev", true);
     let first = node_of_machine().unwrap_or_else(|| format!("start one here with `{start}`"));
-    failure("no server is known to this command line".to_owned()).next(format!(
-        "{first}, or name one with --api or `prismctl context add`"
-    ))
+    let other = how_to_share_machine().unwrap_or("name one with --api or `prismctl context add`");
+    failure("no server is known to this command line".to_owned())
+        .next(format!("{first}, or {other}"))
 }
 
 #[cfg(test)]

@@ -247,6 +247,9 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
         (Reason::Signal, ExitStatus::Signal(n)) => {
             format!("ended by {}", prism_types::signal_text(n))
         }
+        (Reason::OutOfMemory, _) if report.detail.contains(prism_types::RAN_OUT) => {
+            "killed for memory".to_owned()
+        }
         (Reason::OutOfMemory, _) => "hit its memory limit".to_owned(),
         (Reason::DiskExceeded, _) => "hit its disk limit".to_owned(),
         (Reason::Timeout, _) => "out of time".to_owned(),

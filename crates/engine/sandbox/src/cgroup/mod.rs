@@ -35,6 +35,8 @@ pub struct Group {
     held: u64,
     /// Kernel's count of out-of-memory kills when the run began.
     kills_before: u64,
+    /// And of the times that its own limit left no room, where the kernel counts them.
+    ooms_before: u64,
     /// Kernel's count of refused processes when the run began.
     refused_before: u64,
 }
@@ -44,6 +46,7 @@ impl Group {
     pub fn take_limits(&mut self, other: &Self) {
         self.applied = other.applied;
         self.kills_before = other.kills_before;
+        self.ooms_before = other.ooms_before;
         self.refused_before = other.refused_before;
     }
 
@@ -85,6 +88,8 @@ pub struct Outcome {
     pub inherited: u64,
     /// Whether the kernel killed something in it for memory since the run began.
     pub out_of_memory: bool,
+    /// Whether it is sure that its own limit was not the reason, but the machine's memory or the limit of a group above.
+    pub within_limit: bool,
     /// How often a process or thread was refused at the limit since the run began.
     pub pids_refused: u64,
 }

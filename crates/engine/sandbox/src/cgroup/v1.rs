@@ -258,6 +258,7 @@ impl Driver for V1 {
             applied: None,
             held: 0,
             kills_before: 0,
+            ooms_before: 0,
             refused_before: 0,
         })
     }
@@ -327,10 +328,12 @@ impl Driver for V1 {
                     .join("memory.max_usage_in_bytes"),
             ),
         };
+        let limit = group.applied.map_or(0, |(_, memory, ..)| memory);
         Outcome {
             peak,
             inherited: group.held,
             out_of_memory: self.has_killed(group),
+            within_limit: peak.is_some_and(|peak| peak < limit - limit / 20),
             pids_refused: self.refused(group).saturating_sub(group.refused_before),
         }
     }

@@ -71,10 +71,10 @@ impl V2 {
         self.controllers.iter().any(|c| c == controller)
     }
 
-    fn kills_of(&self, name: &str) -> u64 {
-        super::read(&self.parent.join(name).join("memory.events"))
-            .and_then(|t| super::field(&t, "oom_kill"))
-            .unwrap_or(0)
+    /// How often the kernel has killed in a group for memory, and how often the group's own limit left no room.
+    fn kills_and_ooms(&self, name: &str) -> [u64; 2] {
+        let events = super::read(&self.parent.join(name).join("memory.events")).unwrap_or_default();
+        ["oom_kill", "oom"].map(|count| super::field(&events, count).unwrap_or(0))
     }
 }
 
@@ -128,6 +128,7 @@ impl Driver for V2 {
             applied: None,
             held: 0,
             kills_before: 0,
+            ooms_before: 0,
             refused_before: 0,
         })
     }
@@ -163,7 +164,7 @@ impl Driver for V2 {
         }
         let current = self.parent.join(&group.name).join("memory.current");
         group.held = super::read_number(&current).unwrap_or(0);
-        group.kills_before = self.kills_of(&group.name);
+        [group.kills_before, group.ooms_before] = self.kills_and_ooms(&group.name);
         group.refused_before = self.refused(group);
         Ok(())
     }
@@ -185,7 +186,7 @@ impl Driver for V2 {
     }
 
     fn kills(&self, group: &Group) -> u64 {
-        self.kills_of(&group.name)
+        self.kills_and_ooms(&group.name)[0]
     }
 
     fn refused(&self, group: &Group) -> u64 {
@@ -195,12 +196,14 @@ impl Driver for V2 {
     }
 
     fn outcome(&self, group: &Group) -> Outcome {
+        let [kills, ooms] = self.kills_and_ooms(&group.name);
         Outcome {
             // The kernel's peak is of the group's whole life; a pooled group lives through many runs, so the caller's own
             // count of the run is used instead.
             peak: None,
             inherited: 0,
-            out_of_memory: self.has_killed(group),
+            out_of_memory: kills > group.kills_before,
+            within_limit: ooms == group.ooms_before,
             pids_refused: self.refused(group).saturating_sub(group.refused_before),
         }
     }

@@ -1,6 +1,6 @@
 //! What a report says of the limits that a run hit: which, how large it was, and how far the run went.
 
-use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause};
+use prism_types::{ExitStatus, MilliCpu, Millis, RAN_OUT, RunReport, StopCause};
 
 use super::output::Stream;
 use super::run::{Kind, Run};
@@ -37,16 +37,18 @@ pub fn name_them(
         notes.push(format!("its time limit of {limit} passed"));
     }
     notes.extend(SharedLimits::told(run.hits, report));
-    if report.cause == StopCause::OutOfMemory && !run.hits.killed {
+    let is_of_others = outcome.out_of_memory && outcome.within_limit;
+    if report.cause == StopCause::OutOfMemory && is_of_others {
+        notes.push(format!(
+            "the memory of the machine, or of all of this account or container, {RAN_OUT}; it had {} of its own {}",
+            size(report.memory_peak),
+            size(memory)
+        ));
+    } else if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
-        let others = match few {
-            true if matches!(run.kind, Kind::Exec(_)) => {
-                "; all programs of the sandbox share that limit (--memory)"
-            }
-            true => {
-                "; perhaps there was too little on the machine, or for all of this account or container"
-            }
+        let others = match few && matches!(run.kind, Kind::Exec(_)) {
+            true => "; all programs of the sandbox share that limit (--memory)",
             false => "",
         };
         notes.push(format!("limit {}, peak {peak}{others}", size(memory)));

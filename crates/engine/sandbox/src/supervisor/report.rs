@@ -126,6 +126,7 @@ impl Supervisor {
                 peak: None,
                 inherited: 0,
                 out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
+                within_limit: group.is_some_and(|g| driver.outcome(g).within_limit),
                 pids_refused: group.map_or(0, |g| driver.refused(g)) - run.refused_before,
             };
         }

@@ -1,7 +1,7 @@
 //! Where runs have no groups of their own, as in a container, the kernel counts only for all together whom it kills for memory and
 //! refuses a process. So what it counts is noted in the runs that are live at that time.
 
-use prism_types::{ExitStatus, RunReport, StopCause};
+use prism_types::{ExitStatus, RAN_OUT, RunReport, StopCause};
 
 use super::limits::size;
 use super::state::Supervisor;
@@ -53,7 +53,7 @@ impl SharedLimits {
                 None => "the machine's memory".to_owned(),
             };
             notes.push(match report.cause {
-                StopCause::OutOfMemory => format!("{memory} ran out"),
+                StopCause::OutOfMemory => format!("{memory} {RAN_OUT}"),
                 _ => format!(
                     "{memory} ran out and the kernel killed a program; if it was one of these, its work may be missing"
                 ),

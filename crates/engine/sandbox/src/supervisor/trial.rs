@@ -220,6 +220,9 @@ fn without_users(uid: Option<u32>) -> Capability {
             "newuidmap and newgidmap refuse: they have to be set-uid root"
         }
         true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
+        false if uid.is_some_and(|uid| subids::name_of(uid).is_none()) => {
+            "only an id with an account gets them: run as one that has a range in /etc/subuid and /etc/subgid, or as root"
+        }
         false if Path::new("/usr/bin/newuidmap").exists() => {
             "give this account a range that is nobody else's in /etc/subuid and /etc/subgid: usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"
         }

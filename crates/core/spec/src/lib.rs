@@ -60,6 +60,7 @@ pub use points::Point;
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
+pub use script::is_of_windows;
 pub use search::{Chooser, Chosen, Condition, Hyperband, Keep, Method, Plan, Population};
 pub use stdin::too_large;
 pub use sweep::{

@@ -57,6 +57,11 @@ pub(crate) fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
+/// Whether it is a script that a shell or the kernel would stumble over.
+pub fn is_of_windows(path: &str, content: &[u8]) -> bool {
+    for_linux(path, content).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -65,6 +65,13 @@ pub(crate) fn collect(
     if let Some(why) = metric.and_then(|metric| beam::value_lost(metric, &report, &last, dir)) {
         add(&mut report.detail, &why);
     }
+    // Of a beam it is told above, by its metric.
+    if let (Last::Object(found), None) = (&last, metric)
+        && let Some(why) = &found.passed_over
+    {
+        let why = format!("its result is of an earlier line: {why}");
+        add(&mut report.detail, &why);
+    }
     let result = match last {
         Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
         Last::Object(found) => {

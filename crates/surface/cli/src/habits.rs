@@ -2,7 +2,7 @@
 
 mod sweep;
 
-use prism_spec::{JobSpec, Submission, Work};
+use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
@@ -23,21 +23,53 @@ const VARIABLES: &[(&str, &str)] = &[
 
 /// A line for each.
 pub fn doubts(submission: &Submission) -> Vec<String> {
-    [of_work(submission), of_earlier(&submission.spec)].concat()
+    let spec = &submission.spec;
+    let mut all = [of_work(submission), of_earlier(spec), of_volumes(spec)].concat();
+    all.extend(of_windows(submission));
+    all
 }
 
-/// Names in braces that begin with that of an earlier job, and stay as they are.
-fn of_earlier(spec: &JobSpec) -> Vec<String> {
+/// The words of all its commands, and the values of its variables.
+fn texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
     let commands: Vec<&Vec<String>> = match &spec.work {
         Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
         Work::List { tasks } => tasks.iter().map(|task| &task.command).collect(),
         Work::Sweep(sweep) => sweep.runners.iter().map(|runner| &runner.command).collect(),
     };
-    let texts = || commands.iter().copied().flatten().chain(spec.env.values());
+    commands.into_iter().flatten().chain(spec.env.values())
+}
+
+/// Volumes that are named as from beside them, where no task is unless it goes there.
+fn of_volumes(spec: &JobSpec) -> Vec<String> {
+    let doubt = |volume: &VolumeSpec| {
+        let name = volume.at.strip_prefix(TASK_DIR)?.strip_prefix('/')?;
+        let above = format!("../{name}");
+        let is_named = texts(spec).any(|text| text.contains(&above) && !text.contains("cd "));
+        is_named.then(|| {
+            format!("{above} is not the volume, and what is written there is lost: tasks see that as {name}")
+        })
+    };
+    spec.volumes.iter().filter_map(doubt).collect()
+}
+
+/// A script among the files. Only the job's own is made fit for Linux: the others may be somebody's data.
+fn of_windows(submission: &Submission) -> Option<String> {
+    let file = submission.spec.files.iter().find(|file| {
+        let content = submission.blobs.get(&file.sha256);
+        content.is_some_and(|content| is_of_windows(&file.path, content))
+    })?;
+    Some(format!(
+        "{0} was written on Windows, and a shell or its #! line takes the line ends (CR LF) or its first bytes for a part of words: dos2unix {0}",
+        file.path
+    ))
+}
+
+/// Names in braces that begin with that of an earlier job, and stay as they are.
+fn of_earlier(spec: &JobSpec) -> Vec<String> {
     let doubt = |after: &String| {
         let name = after.rsplit(':').next()?;
         let open = format!("{{{name}.");
-        let mut used = texts().flat_map(|text| text.split(&open).skip(1));
+        let mut used = texts(spec).flat_map(|text| text.split(&open).skip(1));
         let other = used
             .find(|rest| !rest.starts_with("best."))?
             .split_once('}')?

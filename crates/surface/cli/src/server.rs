@@ -138,6 +138,10 @@ impl Server {
     /// # Errors
     /// What the server says, or that it cannot be reached.
     pub async fn ask(&self, mut ask: Ask) -> Result<Value, Failure> {
+        if ask.has_empty_name() {
+            let why = "the name or id is empty, as a variable is that nothing was printed into";
+            return Err(Failure::failed(Fault::Usage, why));
+        }
         let op = ask.op();
         let scoped = Route::of(op).query.iter().any(|p| p.name == "namespace");
         if scoped && !ask.has("namespace") {

@@ -1,8 +1,8 @@
 //! Folders of this machine that a job's tasks see: from paths as people write them to those that a server understands.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
-use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec, Work};
+use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec, limits};
 
 use crate::output::text::quoted;
 
@@ -11,8 +11,8 @@ use crate::output::text::quoted;
 /// # Errors
 /// When there is nothing at a relative one.
 pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
-    let named = named_in_place(&submission.spec);
-    submission.spec.volumes.extend(named);
+    let again = again_in_place(&submission.spec.volumes, directory);
+    submission.spec.volumes.extend(again);
     let volumes = submission.spec.volumes.iter_mut().enumerate();
     volumes.into_iter().try_for_each(|(n, volume)| {
         let found = find(volume, directory);
@@ -21,38 +21,56 @@ pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), Strin
     })
 }
 
-/// Volumes such as `results/one`, which tasks see as `one`, once more at that path where a command names it: what is written there would be lost.
-fn named_in_place(spec: &JobSpec) -> Vec<VolumeSpec> {
-    let words: Vec<&String> = match &spec.work {
-        Work::Array { command, .. } | Work::Map { command, .. } => command.iter().collect(),
-        Work::List { tasks } => tasks.iter().flat_map(|task| &task.command).collect(),
-        Work::Sweep(sweep) => sweep.runners.iter().flat_map(|r| &r.command).collect(),
-    };
+/// Volumes such as `results/one`, which tasks see as `one`, once more at that path: programs name it as they do by hand, and what they wrote
+/// there would be lost.
+fn again_in_place(volumes: &[VolumeSpec], directory: &Path) -> Vec<VolumeSpec> {
+    let tops = [std::path::absolute(directory), directory.canonicalize()];
     let again = |volume: &VolumeSpec| {
-        let path = volume.path.trim_start_matches("./").trim_end_matches('/');
-        let (above, name) = path.rsplit_once('/')?;
-        let is_plain = |part: &str| !["", ".", "..", "~"].contains(&part);
-        let at = format!("{TASK_DIR}/{path}");
-        let is_covered = |other: &VolumeSpec| Path::new(&at).starts_with(&other.at);
-        let is_wanted = above.split('/').all(is_plain)
-            && volume.at == format!("{TASK_DIR}/{name}")
-            && !spec.volumes.iter().any(is_covered)
-            && words.iter().any(|word| word.contains(path));
-        is_wanted.then(|| VolumeSpec {
+        let path = with_home(&volume.path);
+        let mut tops = tops.iter().flatten();
+        let path = tops
+            .find_map(|top| path.strip_prefix(top).ok())
+            .unwrap_or(&path);
+        let parts = path.components().filter(|part| *part != Component::CurDir);
+        let mut at = PathBuf::from(TASK_DIR);
+        for part in parts {
+            let Component::Normal(name) = part else {
+                return None;
+            };
+            at.push(name);
+        }
+        let is_by_name = Path::new(&volume.at) == Path::new(TASK_DIR).join(at.file_name()?);
+        let is_met =
+            |other: &VolumeSpec| at.starts_with(&other.at) || Path::new(&other.at).starts_with(&at);
+        let is_wanted = is_by_name && !volumes.iter().any(is_met);
+        let at = at.into_os_string().into_string().ok()?;
+        (is_wanted && !at.contains(':')).then(|| VolumeSpec {
             at,
             ..volume.clone()
         })
     };
-    let room = prism_spec::limits::VOLUMES_MAX.saturating_sub(spec.volumes.len());
-    spec.volumes.iter().filter_map(again).take(room).collect()
+    let mut more: Vec<VolumeSpec> = volumes.iter().filter_map(again).collect();
+    // What lies in another of them is there already.
+    let places: Vec<PathBuf> = more.iter().map(|volume| (&volume.at).into()).collect();
+    more.retain(|volume| {
+        let at = Path::new(&volume.at);
+        !places
+            .iter()
+            .any(|above| at != above && at.starts_with(above))
+    });
+    more.truncate(limits::VOLUMES_MAX.saturating_sub(volumes.len()));
+    more
+}
+
+fn with_home(path: &str) -> PathBuf {
+    match (path.strip_prefix("~/"), std::env::home_dir()) {
+        (Some(rest), Some(home)) => home.join(rest),
+        _ => PathBuf::from(path),
+    }
 }
 
 fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
-    let path = match (volume.path.strip_prefix("~/"), std::env::home_dir()) {
-        (Some(rest), Some(home)) => home.join(rest),
-        _ => PathBuf::from(&volume.path),
-    };
-    let real = directory.join(path).canonicalize();
+    let real = directory.join(with_home(&volume.path)).canonicalize();
     // It may be one that only the nodes have.
     if real.is_err() && volume.path.starts_with('/') {
         return Ok(volume.path.clone());

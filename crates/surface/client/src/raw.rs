@@ -53,6 +53,11 @@ impl Ask {
         self
     }
 
+    /// Whether a name in its path is empty.
+    pub fn has_empty_name(&self) -> bool {
+        self.path.iter().any(String::is_empty)
+    }
+
     /// With a query parameter, not escaped.
     #[must_use]
     pub fn query(mut self, name: &'static str, value: impl ToString) -> Self {

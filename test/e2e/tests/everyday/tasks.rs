@@ -280,13 +280,59 @@ fn a_warning_is_no_reason_where_standard_output_has_one() {
 }
 
 #[test]
-fn a_volume_is_also_at_the_relative_path_that_the_command_names() {
+fn a_volume_is_also_at_its_relative_path() {
     let place = Place::new();
     let folder = place.work().join("results/one");
     std::fs::create_dir_all(&folder).expect("a folder");
-    let line = "mkdir -p results/one; echo 1 > results/one/a; echo 2 > one/b";
-    place
-        .ctl(&["run", "--volume", "results/one", "--", line])
-        .expect(0);
-    assert!(folder.join("a").exists() && folder.join("b").exists());
+    place.write(
+        "fit.sh",
+        "mkdir -p results/one; touch results/one/a$1 one/b$1",
+    );
+    for (n, path) in [("1", "./results/one/"), ("2", &*folder.to_string_lossy())] {
+        place.ctl(&["run", "--volume", path, "fit.sh", n]).expect(0);
+        assert!(
+            ["a", "b"]
+                .iter()
+                .all(|name| folder.join(format!("{name}{n}")).exists())
+        );
+    }
+    let above = ["run", "--volume", "results", "--", "ls ../results || true"];
+    let said = place.ctl(&above).expect(0).stderr;
+    assert!(said.contains("../results is not the volume"), "{said}");
+}
+
+#[test]
+fn a_result_says_that_a_later_line_was_passed_over() {
+    let server = Server::start();
+    let text = r#"job: epochs
+command: |
+  echo "{'epoch': 1}"; echo "{'epoch': 9, 'model': PosixPath('m.pt')}""#;
+    submitted(&server, text).expect(0);
+    let said = server.ctl(&["job", "get", "epochs"]).expect(0).stdout;
+    assert!(said.contains("its result is of an earlier line"), "{said}");
+}
+
+#[test]
+fn windows_line_ends_of_a_script_that_is_sent_along_are_named() {
+    let place = Place::new();
+    place.write("settings.sh", "WORD=fruit\r\n");
+    let line = [
+        "run",
+        "--file",
+        "settings.sh",
+        "--",
+        ". ./settings.sh; echo $WORD",
+    ];
+    let said = place.ctl(&line).expect(0).stderr;
+    assert!(
+        said.contains("settings.sh was written on Windows"),
+        "{said}"
+    );
+}
+
+#[test]
+fn an_empty_name_is_said_to_be_empty() {
+    let server = Server::start();
+    let said = server.ctl(&["job", "wait", ""]).expect(1).stderr;
+    assert!(said.contains("is empty"), "{said}");
 }

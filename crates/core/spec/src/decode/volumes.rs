@@ -30,7 +30,10 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
             .iter()
             .find(|v| inside(&v.at, &volume.at) || inside(&volume.at, &v.at))
         {
-            let message = format!("{} and {} are in each other", volume.at, other.at);
+            let message = format!(
+                "{} and {} are in each other: give one of them another place, as in `{}:other`",
+                volume.at, other.at, volume.path
+            );
             return Err(item.error(message));
         }
         out.push(volume);

@@ -35,7 +35,25 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     };
     let mut python: Option<Object> = None;
     let mut broken = None;
+    let mut very_last = None;
+    let taken = |found: Object, very_last: Option<Result<Object, String>>| {
+        let passed_over = match very_last {
+            Some(Ok(last)) if last.text != found.text => Some(format!(
+                "the last object is Python's, and JSON comes first: {}",
+                &last.text[..last.text.floor_char_boundary(SHOWN)]
+            )),
+            Some(Err(why)) => Some(format!(
+                "the last line that looks like an object is none: {why}"
+            )),
+            _ => None,
+        };
+        Last::Object(Object {
+            passed_over,
+            ..found
+        })
+    };
     for found in Objects::of(output, metric) {
+        very_last.get_or_insert_with(|| found.clone());
         match found {
             Ok(found) if found.is_json => {
                 let is_again = |later: &Object| {
@@ -47,15 +65,15 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
                         .iter()
                         .all(|(name, _)| later.contains(name))
                 };
-                return Last::Object(python.filter(is_again).unwrap_or(found));
+                return taken(python.filter(is_again).unwrap_or(found), very_last);
             }
-            Ok(found) if has_metric(&found) => return Last::Object(python.unwrap_or(found)),
+            Ok(found) if has_metric(&found) => return taken(python.unwrap_or(found), very_last),
             Ok(found) => drop(python.get_or_insert(found)),
             Err(line) => drop(broken.get_or_insert(line)),
         }
     }
     match (python, broken) {
-        (Some(found), _) => Last::Object(found),
+        (Some(found), _) => taken(found, very_last),
         (None, Some(line)) => Last::Broken(line),
         (None, None) => Last::None,
     }
@@ -200,6 +218,7 @@ fn metric_alone(text: &str, metric: &str) -> Option<Object> {
     };
     let value = number.map_or_else(|| written().into(), serde_json::Value::Number);
     Some(Object {
+        passed_over: None,
         text: serde_json::json!({ metric: value }).to_string(),
         is_json: false,
         is_whole: true,

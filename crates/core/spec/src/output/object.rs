@@ -13,6 +13,8 @@ pub struct Object {
     pub is_json: bool,
     /// Whether nothing around it was opened before the part of the output that was looked at.
     pub is_whole: bool,
+    /// Why something later that looks like an object does not count.
+    pub passed_over: Option<String>,
 }
 
 /// Reads text that is one object and nothing else.
@@ -35,6 +37,7 @@ pub fn read(text: &str) -> Result<Object, usize> {
     match reader.peek() {
         None => Ok(Object {
             is_whole: true,
+            passed_over: None,
             text: reader.out,
             is_json: reader.is_json,
         }),
@@ -347,6 +350,7 @@ mod tests {
         let text_of = |text: &str| text.to_owned();
         let expected = Object {
             is_whole: true,
+            passed_over: None,
             text: text_of(json),
             is_json,
         };

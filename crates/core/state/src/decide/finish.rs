@@ -118,7 +118,12 @@ pub(super) const DOUBT: &str = "not all is well: ";
 /// Says so where people look first, which is not always the task itself.
 fn note_doubt(d: &mut Draft<'_>, r: &TaskResult) {
     let detail = &r.report.detail;
-    let lacks = ["it has no result", "are kept", "cannot be stopped early"];
+    let lacks = [
+        "it has no result",
+        "its result is of an earlier line",
+        "are kept",
+        "cannot be stopped early",
+    ];
     if !prism_types::may_lack_work(detail) && !lacks.iter().any(|said| detail.contains(said)) {
         return;
     }

@@ -99,6 +99,7 @@ pub(super) fn is_beside(line: &str) -> bool {
         || !line.contains(char::is_alphanumeric)
         || BEGIN.iter().any(|begin| line.starts_with(begin))
         || line.contains(": note: ")
+        || line.ends_with("to pass options in shebang lines")
         || is_usage(line)
         || is_help(line)
         || is_heading(line)

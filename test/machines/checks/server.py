@@ -296,7 +296,31 @@ def failing():
     said = " ".join(run("prismctl doctor", status=None).split())
     run(f"sed -i '$d' {settings} && systemctl restart prismd")
     assert "prismd.service has failed" in said and 'unknown key "nonsense"' in said, said
-    assert "systemctl start prismd" in said, said
+    assert "service is stopped" not in said, said
+
+
+@check("doctor tells that a service is stopped, of its context only", ROOT, on="bullseye-root")
+def stopped():
+    run("prismctl context add tunnel --api http://127.0.0.1:9 && prismctl context use local && systemctl stop prismd")
+    contexts = document("prismctl doctor")["contexts"]
+    run("systemctl start prismd && prismctl context rm tunnel")
+    same([c["name"] for c in contexts if "systemctl start prismd" in c["found"]], ["local"], "told to start it")
+
+
+@check("the readings of a limited service count its work", ROOT, on="bookworm-root")
+def readings():
+    run("systemctl set-property --runtime prismd MemoryMax=900M && prismctl sandbox create --cpu 100m --name held")
+    inside("python3 -c \"import time; b = b'x' * (150 << 20); time.sleep(300)\" > /dev/null 2>&1 &", "held")
+
+    def is_counted():
+        nodes = document("prismctl node ls")
+        read = (nodes["items"] if isinstance(nodes, dict) else nodes)[0]["readings"]
+        return read["memory_total"] == 900 << 20 and read["memory_used"] > 150 << 20
+
+    try:
+        until(is_counted, "the memory of the sandbox")
+    finally:
+        run("prismctl sandbox rm held; systemctl set-property --runtime prismd MemoryMax=infinity")
 
 
 @contextlib.contextmanager

@@ -342,6 +342,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// `NotFound` when it is not running.
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError>;
 
+    /// The group of cgroup v2 that all runs are beneath, if they have one.
+    fn group(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// The user namespace whose users the files of sandboxes belong to, where that is not this process's own.
     fn users(&self) -> Option<PathBuf> {
         None

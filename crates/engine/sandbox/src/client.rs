@@ -477,6 +477,11 @@ impl Runtime for ProcessRuntime {
         }
     }
 
+    fn group(&self) -> Option<PathBuf> {
+        let (instance, _) = crate::supervisor::instance(&self.shared.dir);
+        crate::cgroup::parent_of_v2(&instance)
+    }
+
     fn users(&self) -> Option<PathBuf> {
         if crate::supervisor::has_powers_over_files() {
             return None;

@@ -170,6 +170,11 @@ pub fn no_user_namespace(error: &std::io::Error) -> String {
         std::io::ErrorKind::PermissionDenied if in_chroot() => {
             "make a user namespace: the kernel allows none in a chroot".to_owned()
         }
+        std::io::ErrorKind::PermissionDenied if lacks_setfcap() && !in_container() => {
+            "make a user namespace: root has no CAP_SETFCAP here, which the kernel asks for: leave CapabilityBoundingSet= out of the service \
+             (systemctl cat prismd)"
+                .to_owned()
+        }
         std::io::ErrorKind::PermissionDenied if lacks_setfcap() => {
             "make a user namespace: root has no CAP_SETFCAP here, which the kernel asks for: docker run --cap-add=SETFCAP, in a pod's \
              securityContext `capabilities: {add: [SETFCAP]}`"

@@ -87,7 +87,7 @@ pub fn capacity(data_dir: &Path) -> Resources {
 /// The limits on memory and processors that somebody has set, and may change at any time. The machine's own memory is none: a
 /// hypervisor changes that all the time.
 pub(crate) fn limits() -> (Option<u64>, u32) {
-    (of_container().map(|(_, limit)| limit), milli_cpus())
+    (of_container(None).map(|(_, limit)| limit), milli_cpus())
 }
 
 fn cpus() -> u32 {
@@ -106,17 +106,22 @@ fn os_name() -> String {
 
 /// Memory in use and in all, bytes: of the container, if it has less than the machine.
 pub fn memory() -> Option<(u64, u64)> {
+    memory_with(None)
+}
+
+/// The same with the group of what the node runs.
+fn memory_with(work: Option<&Path>) -> Option<(u64, u64)> {
     let machine = of_machine()?;
     Some(
-        of_container()
+        of_container(work)
             .filter(|own| own.1 < machine.1)
             .unwrap_or(machine),
     )
 }
 
 /// The same, but of the machine where that is fuller and has not the room that the limit leaves: a limit reserves nothing.
-fn scarcest_memory() -> Option<(u64, u64)> {
-    Some(scarcer(memory()?, of_machine()?))
+fn scarcest_memory(work: Option<&Path>) -> Option<(u64, u64)> {
+    Some(scarcer(memory_with(work)?, of_machine()?))
 }
 
 fn scarcer(own: (u64, u64), machine: (u64, u64)) -> (u64, u64) {
@@ -129,9 +134,9 @@ fn scarcer(own: (u64, u64), machine: (u64, u64)) -> (u64, u64) {
 }
 
 /// What the control groups allow that this process is in: that which is seen as the root of its tree, as in a container, and with cgroup
-/// v2 those beneath it, as of an account or a service. Work may be in others; who limits the service means it too. The machine's own root
-/// has no limit.
-fn of_container() -> Option<(u64, u64)> {
+/// v2 those beneath it, as of an account or a service. The group of `work` may be elsewhere; who limits the service means it too. The machine's
+/// own root has no limit.
+fn of_container(work: Option<&Path>) -> Option<(u64, u64)> {
     let of = |dir: &Path, limit: &str, used: &str| {
         let read = |name: &str| fs::read_to_string(dir.join(name)).ok();
         let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
@@ -150,9 +155,16 @@ fn of_container() -> Option<(u64, u64)> {
         ))
     };
     let groups = own_cgroups::groups_of_v2();
+    let with_work = |dir: &Path, limit: &str| {
+        const USED: &str = "memory.current";
+        let (used, limit) = of(dir, limit, USED)?;
+        let elsewhere = work.filter(|work| !work.starts_with(dir));
+        let more = elsewhere.and_then(|work| of(work, USED, USED));
+        Some((used + more.map_or(0, |(used, _)| used), limit))
+    };
     let limited = groups
         .iter()
-        .flat_map(|dir| ["memory.max", "memory.high"].map(|limit| of(dir, limit, "memory.current")))
+        .flat_map(|dir| ["memory.max", "memory.high"].map(|limit| with_work(dir, limit)))
         .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
@@ -249,8 +261,8 @@ impl Meter {
         }
     }
 
-    /// Readings now; what runs is filled in by the caller.
-    pub fn read(&mut self) -> Readings {
+    /// Readings now, with the group that `work` is in; what runs is filled in by the caller.
+    pub fn read(&mut self, work: Option<&Path>) -> Readings {
         let now = cpu_time::now();
         let cpu = match (self.last, now) {
             (Some((busy0, total0)), Some((busy1, total1))) if total1 > total0 => {
@@ -259,7 +271,7 @@ impl Meter {
             _ => None,
         };
         self.last = now;
-        let memory = scarcest_memory();
+        let memory = scarcest_memory(work);
         let disk = disk(&self.data_dir);
         let above = |reading: Option<(u64, u64)>, limit: f64| {
             reading.is_some_and(|(used, total)| total > 0 && used as f64 > limit * total as f64)
@@ -308,7 +320,7 @@ mod tests {
     #[test]
     fn readings_are_of_this_machine() {
         let mut meter = Meter::new(Path::new("/"), 0.8, 0.95);
-        let r = meter.read();
+        let r = meter.read(None);
         assert!(r.memory_total.is_some_and(|t| t > 1 << 26), "{r:?}");
         assert!(r.memory_used < r.memory_total);
         assert!(r.load.is_some());
@@ -354,7 +366,7 @@ mod tests {
 
     #[test]
     fn the_guard_closes_above_its_threshold() {
-        assert!(Meter::new(Path::new("/"), 0.0, 1.0).read().pressure);
-        assert!(!Meter::new(Path::new("/"), 1.0, 1.0).read().pressure);
+        assert!(Meter::new(Path::new("/"), 0.0, 1.0).read(None).pressure);
+        assert!(!Meter::new(Path::new("/"), 1.0, 1.0).read(None).pressure);
     }
 }

@@ -112,6 +112,8 @@ pub struct Worker {
     limits: (Option<u64>, u32),
     /// As it was told last: `doctor` finds the node of a machine by it.
     hostname: String,
+    /// The control group of what runs.
+    group: Option<std::path::PathBuf>,
     /// The disk that was free at the last greeting.
     offered_disk: u64,
     /// What the last greeting knew of [`Config::granted`].
@@ -231,6 +233,7 @@ impl Worker {
             has_unknown: false,
             limits: crate::facts::limits(),
             hostname: crate::facts::hostname(),
+            group: None,
             offered_disk: 0,
             granted: None,
             meter,
@@ -373,7 +376,8 @@ impl Worker {
     }
 
     fn on_heartbeat(&mut self) {
-        let was = std::mem::replace(&mut self.pressure, self.meter.read().pressure);
+        let pressure = self.meter.read(self.group.as_deref()).pressure;
+        let was = std::mem::replace(&mut self.pressure, pressure);
         let is_granted_more = *self.shared.config.granted.borrow() != self.granted;
         if is_granted_more
             || self.has_more_disk()

@@ -87,18 +87,17 @@ pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     }
 }
 
-/// The command that starts the server that was at an address. To an account that is the machine's, unless it has one of its own,
-/// whose service takes any port.
-fn start_of(address: &str) -> &'static str {
-    let has_own = server_data().is_some_and(|data| data.exists());
-    how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"))
-}
-
-/// The same if that is a service of this machine, and nothing listens there.
-pub fn start_of_stopped_service(address: &str) -> Option<&'static str> {
-    let is_down =
-        crate::context::on_loopback(address).is_some() && !crate::context::answers_here(address);
-    Some(start_of(address)).filter(|start| is_down && start.contains("systemctl"))
+/// Whose service it is that listens at an address when it runs: the flag by which `systemctl` means it.
+pub fn service_at(address: &str) -> Option<&'static str> {
+    let is_root = rustix::process::geteuid().is_root();
+    let noted = std::fs::read_to_string(server_data()?.join(crate::context::ADD_CONTEXT));
+    let is_own = noted.is_ok_and(|command| command.split_whitespace().any(|word| word == address));
+    let is_usual = crate::context::on_loopback(address).is_some_and(|at| at.port() == 8008);
+    match (has_service(), is_own && !is_root, is_own || is_usual) {
+        (true, true, _) if !is_usual => Some(" --user"),
+        (true, false, true) => Some(""),
+        _ => None,
+    }
 }
 
 /// How an ordinary account gets to use the machine's server, if that runs.
@@ -109,13 +108,15 @@ pub fn how_to_share_machine() -> Option<&'static str> {
     )
 }
 
-/// What to do about the server that was at an address.
+/// What to do about the server that was at an address. To an account that is the machine's, unless it has one of its own,
+/// whose service takes any port.
 pub fn how_to_start_again(address: &str) -> String {
     let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_node::is_running(&own);
     if crate::context::on_loopback(address).is_some() && server_data().is_some_and(is_worker_now) {
         return "this machine is a worker: run the command on its server, or name that with --api or --context".to_owned();
     }
-    let start = start_of(address);
+    let has_own = server_data().is_some_and(|data| data.exists());
+    let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
     let why = match start.contains("systemctl") {
         true => "; if it does not start, `prismctl doctor` says why",
         false => "",

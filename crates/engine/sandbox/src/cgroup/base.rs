@@ -11,7 +11,7 @@ use prism_sys::processors;
 use rustix::fs::Access;
 
 /// Directory of all groups of ours.
-const OURS: &str = "prism";
+pub const OURS: &str = "prism";
 /// Where supervisors are, and processes that were in a group that is to hand down controllers: the kernel allows that only without any.
 const ASIDE: &str = "prism-aside";
 const CONTROLLERS: [&str; 5] = ["memory", "pids", "cpu", "io", "cpuset"];

@@ -128,6 +128,11 @@ pub trait Driver {
         self.kills(group) > group.kills_before
     }
 
+    /// How often the group's own limit left no room, ever; where the kernel counts that.
+    fn ooms(&self, _group: &Group) -> Option<u64> {
+        None
+    }
+
     /// The kernel's count of processes and threads that were refused at the group's limit, ever.
     fn refused(&self, group: &Group) -> u64;
 
@@ -272,6 +277,12 @@ pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
         }
     }
     V1::prepare(&v1, instance).map(|driver| Box::new(driver) as Box<dyn Driver>)
+}
+
+/// The parent group that an instance has in cgroup v2, if its supervisor was begun from here.
+pub fn parent_of_v2(instance: &str) -> Option<PathBuf> {
+    let base = base::find(&Trees::read().ok()?.v2?).ok()?;
+    Some(base.join(base::OURS).join(instance)).filter(|parent| parent.is_dir())
 }
 
 /// Clears away what an earlier supervisor of this instance left behind, and the groups of instances that have none any more.

@@ -44,8 +44,9 @@ fn free_in(group: &Path) -> Option<u64> {
 pub struct SharedLimit {
     /// The lowest that is set.
     pub limit: Option<u64>,
-    /// The file that counts its hits, and the count's name in it.
-    counter: Option<(PathBuf, &'static str)>,
+    /// The files that count its hits, and the count's name in them.
+    counters: Vec<PathBuf>,
+    key: &'static str,
     seen: u64,
 }
 
@@ -73,6 +74,18 @@ impl SharedLimit {
         Self::find(&own_groups("pids"), &["pids.max"], &["pids.events"], "max")
     }
 
+    /// The same beside runs that have groups. From Linux 6.11 on a refusal is counted only where the limit is.
+    pub fn processes_above() -> Self {
+        let groups = own_groups("pids").into_iter();
+        let counters = groups.map(|group| group.join("pids.events.local"));
+        let mut found = Self {
+            counters: counters.filter(|file| file.exists()).collect(),
+            ..Self::processes()
+        };
+        found.was_hit();
+        found
+    }
+
     fn find(groups: &[PathBuf], limits: &[&str], counters: &[&str], key: &'static str) -> Self {
         let files = |names: &[&str]| -> Vec<PathBuf> {
             let each = |group: &PathBuf| names.iter().map(|n| group.join(n)).collect::<Vec<_>>();
@@ -83,7 +96,8 @@ impl SharedLimit {
         let counter = files(counters).into_iter().find(|file| file.exists());
         let mut found = Self {
             limit: limits.min().filter(|limit| *limit < NONE_OF_V1),
-            counter: counter.map(|file| (file, key)),
+            counters: counter.into_iter().collect(),
+            key,
             seen: 0,
         };
         found.was_hit();
@@ -92,8 +106,9 @@ impl SharedLimit {
 
     /// Whether it was hit since this was last asked.
     pub fn was_hit(&mut self) -> bool {
-        let count = |(file, key): &(PathBuf, &str)| super::field(&super::read(file)?, key);
-        let now = self.counter.as_ref().and_then(count).unwrap_or(self.seen);
+        let count = |file: &PathBuf| super::field(&super::read(file)?, self.key);
+        let now: Option<u64> = self.counters.iter().map(count).sum();
+        let now = now.unwrap_or(self.seen);
         std::mem::replace(&mut self.seen, now) < now
     }
 }

@@ -195,6 +195,10 @@ impl Driver for V2 {
         super::field(&text, "max").unwrap_or(0)
     }
 
+    fn ooms(&self, group: &Group) -> Option<u64> {
+        Some(self.kills_and_ooms(&group.name)[1])
+    }
+
     fn outcome(&self, group: &Group) -> Outcome {
         let [kills, ooms] = self.kills_and_ooms(&group.name);
         Outcome {

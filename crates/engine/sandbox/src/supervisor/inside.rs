@@ -97,6 +97,7 @@ impl Supervisor {
         };
         let grouped = driver.zip(made.as_ref().or(open));
         let kills = grouped.map_or(0, |(d, g)| d.kills(g));
+        let ooms = grouped.and_then(|(d, g)| d.ooms(g));
         let refused = grouped.map_or(0, |(d, g)| d.refused(g));
         let index = self.place().ok_or("too many runs are live on this node")?;
         let begun = self.start_inside((index, parent), (init, each), made.as_ref(), exec);
@@ -118,6 +119,7 @@ impl Supervisor {
         let (id, kind) = (exec.id.clone(), Kind::Exec(parent));
         let mut run = fresh(id, kind, ends, &exec.logs, &limits);
         run.kills_before = kills;
+        run.ooms_before = ooms.unwrap_or(0);
         run.refused_before = refused;
         self.adopt(index, run, pid, exec.timeout);
         Ok(refused)

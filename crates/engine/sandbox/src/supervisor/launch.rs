@@ -397,6 +397,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         trouble: None,
         has_survivors: false,
         kills_before: 0,
+        ooms_before: 0,
         refused_before: 0,
         hits: super::shared_limits::Hits::default(),
     }

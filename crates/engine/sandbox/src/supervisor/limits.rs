@@ -27,7 +27,7 @@ pub fn name_them(
     run: &Run,
     outcome: Outcome,
     (memory, files): (u64, Files),
-    shared: Option<&SharedLimits>,
+    has_groups: bool,
 ) {
     let mut notes = Vec::new();
     if !report.detail.is_empty() {
@@ -84,7 +84,7 @@ pub fn name_them(
     }
     let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
     notes.extend(held_back(report, run.limits.cpu).filter(|_| grouped));
-    notes.extend(refused_memory(report, memory).filter(|_| shared.is_some()));
+    notes.extend(refused_memory(report, memory).filter(|_| !has_groups));
     notes.extend(files.told(report, memory));
     notes.extend(run.cut.iter().flatten().cloned());
     report.detail = notes.join("; ");

@@ -53,7 +53,7 @@ mod waiting;
 pub use found::supervised_directories;
 pub use survivors::take_survivors;
 
-pub(crate) use bootstrap::COMMAND;
+pub(crate) use bootstrap::{COMMAND, instance};
 pub(crate) use disk::{BEYOND, files, room_in};
 pub use holder::{moved_from, shared_service, still_runs};
 pub(crate) use rights::has_powers_over_files;

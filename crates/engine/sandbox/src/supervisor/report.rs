@@ -69,7 +69,7 @@ impl Supervisor {
             run,
             outcome,
             (memory, files),
-            self.shared_limits.as_ref(),
+            self.driver.is_some(),
         );
         report
     }
@@ -126,7 +126,10 @@ impl Supervisor {
                 peak: None,
                 inherited: 0,
                 out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
-                within_limit: group.is_some_and(|g| driver.outcome(g).within_limit),
+                within_limit: group.is_some_and(|g| match driver.ooms(g) {
+                    Some(ooms) => ooms == run.ooms_before,
+                    None => driver.outcome(g).within_limit,
+                }),
                 pids_refused: group.map_or(0, |g| driver.refused(g)) - run.refused_before,
             };
         }

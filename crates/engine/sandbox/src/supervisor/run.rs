@@ -117,6 +117,8 @@ pub struct Run {
     pub has_survivors: bool,
     /// Out-of-memory kills of its sandbox when it began (for programs in sandboxes).
     pub kills_before: u64,
+    /// The same of the times that the sandbox's own limit left no room.
+    pub ooms_before: u64,
     /// Refused processes of its sandbox when it began (for programs in sandboxes).
     pub refused_before: u64,
     /// Hits of limits that it shares with all others.

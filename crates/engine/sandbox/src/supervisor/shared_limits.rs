@@ -1,5 +1,5 @@
 //! Where runs have no groups of their own, as in a container, the kernel counts only for all together whom it kills for memory and
-//! refuses a process. So what it counts is noted in the runs that are live at that time.
+//! refuses a process; with groups, whom it refuses one for a limit above them. So what it counts is noted in the runs that are live at that time.
 
 use prism_types::{ExitStatus, RAN_OUT, RunReport, StopCause};
 
@@ -10,7 +10,8 @@ use crate::cgroup::SharedLimit;
 /// The limits of the container, service or login that the supervisor is in.
 #[derive(Debug)]
 pub struct SharedLimits {
-    memory: SharedLimit,
+    /// Only where runs have no groups.
+    memory: Option<SharedLimit>,
     processes: SharedLimit,
 }
 
@@ -32,10 +33,13 @@ impl Hits {
 }
 
 impl SharedLimits {
-    pub fn find() -> Self {
+    pub fn find(are_grouped: bool) -> Self {
         Self {
-            memory: SharedLimit::memory(),
-            processes: SharedLimit::processes(),
+            memory: (!are_grouped).then(SharedLimit::memory),
+            processes: match are_grouped {
+                true => SharedLimit::processes_above(),
+                false => SharedLimit::processes(),
+            },
         }
     }
 
@@ -75,10 +79,9 @@ impl SharedLimits {
 impl Supervisor {
     /// Notes what was counted since the last time. Called before a run begins or ends, so that the same runs were live all that time.
     pub(super) fn note_shared_hits(&mut self) {
-        let Some(shared) = &mut self.shared_limits else {
-            return;
-        };
-        let (killed, refused) = (shared.memory.was_hit(), shared.processes.was_hit());
+        let shared = &mut self.shared_limits;
+        let killed = shared.memory.as_mut().is_some_and(SharedLimit::was_hit);
+        let refused = shared.processes.was_hit();
         if !killed && !refused {
             return;
         }

@@ -121,8 +121,7 @@ pub struct Supervisor {
     pub(super) neighbours: Neighbours,
     /// When to look for tasks in which a program was killed for memory; `None` while there are no tasks.
     pub(super) kills_due: Option<Instant>,
-    /// Only where there is no `driver`.
-    pub(super) shared_limits: Option<SharedLimits>,
+    pub(super) shared_limits: SharedLimits,
     pub(super) floods: Floods,
     pub(super) unheard: Unheard,
     pub(super) unsaved: Unsaved,
@@ -293,7 +292,7 @@ impl Supervisor {
             events: Vec::new(),
             peers: Vec::new(),
             slots,
-            shared_limits: driver.is_none().then(SharedLimits::find),
+            shared_limits: SharedLimits::find(driver.is_some()),
             driver,
             no_cgroups,
             no_namespaces,

@@ -123,6 +123,7 @@ impl Worker {
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
         let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);
+        self.group = self.shared.runtime.group();
         self.hostname.clone_from(&facts.hostname);
         self.look_again = match facts.isolation {
             true => None,

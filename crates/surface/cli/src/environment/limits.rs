@@ -19,6 +19,13 @@ pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bo
     if said(NO_SHADOW) {
         out.note("without control groups the limit on memory counts what a program reserves, and sanitizers reserve terabytes: run it where `prismctl doctor` finds `cgroup-memory`");
     }
+    // Where the node names the limit that was hit, no other is guessed.
+    if said(&["or service was hit", "container was hit", "(TasksMax)"]) {
+        return;
+    }
+    if said(&["processes and threads was hit"]) {
+        return out.note("`pids` in a job file lets a task have more processes and threads");
+    }
     if said(NO_THREAD) {
         out.note(&format!(
             "a task has {} processes and threads (`pids`), and without control groups each thread counts {} (ulimit -s) of its {} of memory (--memory)",

@@ -8,7 +8,6 @@ use prism_runtime::Capability;
 
 use super::server_data;
 use crate::context::{self, Context};
-use crate::own_node::start_of_stopped_service;
 use crate::server::typed;
 use crate::settings::{Globals, Target};
 
@@ -87,8 +86,8 @@ async fn reach(name: String, context: Context) -> Reach {
             Err(_) if is_former_server(&context) => Err(format!(
                 "this machine is a worker now, and this was its own server: prismctl context rm {name}"
             )),
-            Err(e) => Err(match start_of_stopped_service(&context.api) {
-                Some(start) if name != context::DEV => format!("it is off: {start}"),
+            Err(e) => Err(match super::service::start_if_stopped(&context.api) {
+                Some(start) if name != context::DEV => format!("its service is stopped: {start}"),
                 _ => e.to_string(),
             }),
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),

@@ -17,6 +17,17 @@ pub fn troubles() -> Vec<Capability> {
     all.into_iter().flatten().collect()
 }
 
+/// The command that starts the service of an address, if somebody has stopped that.
+pub fn start_if_stopped(address: &str) -> Option<&'static str> {
+    let scope = crate::own_node::service_at(address)?;
+    let shown = output(&format!(
+        "systemctl{scope} show prismd.service --property=ActiveState,UnitFileState"
+    ));
+    let has = |line| shown.lines().any(|shown| shown == line);
+    (has("ActiveState=inactive") && has("UnitFileState=enabled"))
+        .then(|| crate::own_node::how_to_start("", !scope.is_empty()))
+}
+
 /// An account's systemd keeps the groups of the login that started it, and gives them to its server.
 fn lacking_groups() -> Option<Capability> {
     let server = output("systemctl --user show prismd.service --property=MainPID --value");

@@ -16,6 +16,8 @@ mod side_by_side;
 mod submit;
 #[path = "everyday/tasks.rs"]
 mod tasks;
+#[path = "everyday/words.rs"]
+mod words;
 
 use std::io::Read;
 use std::process::Stdio;

@@ -53,7 +53,7 @@ pub use lines::Lines;
 pub use output::{
     Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_beside_text,
     last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
-    with_last_measured, with_metric,
+    object_beside_text, with_last_measured, with_metric,
 };
 pub use placeholder::names as placeholders;
 pub use points::Point;

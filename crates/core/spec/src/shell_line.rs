@@ -3,6 +3,7 @@
 //! those that hold some. A line that is nothing but a placeholder is the value itself, which is a command then.
 
 mod document;
+mod inner;
 mod place;
 mod role;
 
@@ -78,12 +79,17 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
     if let [Piece::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..] {
         return value(name).unwrap_or_else(|| text.to_owned());
     }
-    let mut place = Place::new(text.len());
-    for piece in pieces(text) {
+    let mut place = Place::within(0);
+    let mut all = pieces(text).peekable();
+    while let Some(piece) = all.next() {
+        let next = match all.peek() {
+            Some(Piece::Text(text)) => text.chars().next(),
+            _ => None,
+        };
         match piece {
             Piece::Text(text) => place.text(text),
             Piece::Name(name) => match value(name) {
-                Some(value) => place.value(&value),
+                Some(value) => place.value(&value, next),
                 None => place.text(&format!("{{{name}}}")),
             },
             Piece::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
@@ -120,6 +126,18 @@ const WRAPPERS: &[&str] = &[
     "xargs",
     "xvfb-run",
 ];
+
+/// What runs a text for the shell: the one that its first line names with `#!`, else `sh`.
+pub(crate) fn command_of(text: &str) -> Vec<String> {
+    let first = text.strip_prefix("#!").and_then(|rest| rest.lines().next());
+    let words = first.unwrap_or_default().split_whitespace();
+    let words = words.filter(|word| *word != "-S").chain(["-c", text]);
+    let named: Vec<String> = words.map(str::to_owned).collect();
+    match line_in(&named) == Some(named.len() - 1) {
+        true => named,
+        false => ["sh", "-c", text].map(str::to_owned).into(),
+    }
+}
 
 /// Which argument of a command is a line for the shell: the first after the shell's own options, if `c` is among them.
 pub(crate) fn line_in(command: &[String]) -> Option<usize> {

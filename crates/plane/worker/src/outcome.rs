@@ -41,7 +41,12 @@ pub(crate) fn collect(
         })
     };
     let metric = wanted.objective.as_deref();
-    let mut last = last(report.stdout_bytes, metric, |max| read(Stream::Stdout, max));
+    let beside_text = Cell::new(None);
+    let mut last = last(report.stdout_bytes, metric, |max| {
+        let output = read(Stream::Stdout, max);
+        beside_text.set(prism_spec::object_beside_text(&output));
+        output
+    });
     if report.failure().is_none()
         && let Some(why) =
             beam::never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
@@ -70,6 +75,16 @@ pub(crate) fn collect(
         && let Some(why) = &found.passed_over
     {
         let why = format!("its result is of an earlier line: {why}");
+        add(&mut report.detail, &why);
+    }
+    let is_well = metric.is_none() && report.failure().is_none();
+    if let Some(line) = beside_text.take().filter(|_| is_well) {
+        let what = match &last {
+            Last::Object(_) => "its result is of an earlier line",
+            Last::Broken(_) | Last::None => "it has no result",
+        };
+        let why =
+            format!("{what}: an object counts only on a line of its own, and this is not: {line}");
         add(&mut report.detail, &why);
     }
     let result = match last {

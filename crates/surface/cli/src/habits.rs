@@ -26,6 +26,8 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let mut all = [of_work(submission), of_earlier(spec), of_volumes(spec)].concat();
     all.extend(of_windows(submission));
+    all.extend(crate::volumes::doubts(spec));
+    all.extend(of_first_line(spec));
     all
 }
 
@@ -50,6 +52,46 @@ fn of_volumes(spec: &JobSpec) -> Vec<String> {
         })
     };
     spec.volumes.iter().filter_map(doubt).collect()
+}
+
+/// A command whose `#!` names something else than a shell.
+fn of_first_line(spec: &JobSpec) -> Option<String> {
+    let texts: Vec<&String> = texts(spec).collect();
+    let line = texts.windows(3).find_map(|words| {
+        let first = words[2].strip_prefix("#!")?.lines().next()?;
+        (words[0] == "sh" && words[1] == "-c" && !first.contains("sh")).then_some(first)
+    })?;
+    Some(format!(
+        "a `command` is read by a shell, not by {line}: put it into a file, and name that as `script`"
+    ))
+}
+
+/// How `parallel` and the shell write a part of an item. Nothing is put in for these.
+fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
+    let of_shell = ["item", "index"].into_iter().find(|name| {
+        let is_whole = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+        let is_used = |open: &str| line.split(&format!("{open}{name}")).skip(1).any(is_whole);
+        (is_used("${") || is_used("$")) && !is_set(name)
+    });
+    if let Some(name) = of_shell {
+        return Some(format!(
+            "${name} and ${{{name}}} are the shell's, and empty: write {{{name}}}, or begin with {name}={{{name}}};"
+        ));
+    }
+    let is_own = ["parallel ", "xargs ", "find "]
+        .iter()
+        .any(|program| line.contains(program));
+    let of_parallel = [
+        "{.}", "{/}", "{//}", "{/.}", "{item%", "{item#", "{item.", "/{}",
+    ];
+    let stays = |word: &&str| {
+        line.match_indices(*word)
+            .any(|(at, _)| !line[..at].ends_with('$'))
+    };
+    let word = of_parallel.into_iter().find(stays).filter(|_| !is_own)?;
+    Some(format!(
+        "{word} stays as it is: cut an item in the shell, as in f={{item}}; echo \"${{f%.*}}\""
+    ))
 }
 
 /// A script among the files. Only the job's own is made fit for Linux: the others may be somebody's data.
@@ -105,6 +147,18 @@ fn of_work(submission: &Submission) -> Vec<String> {
     if matches!(spec.work, Work::Map { .. }) && !line.contains("{item}") && !uses("PRISM_MAP_ITEM")
     {
         doubts.push("the command does not use the lines of the list, and they are not added to it: write {item} where one belongs".to_owned());
+    }
+    let is_set = |name: &str| {
+        let sets = [
+            format!("{name}="),
+            format!("for {name} "),
+            format!("read {name}"),
+            format!("-r {name}"),
+        ];
+        sets.iter().any(|set| line.contains(set)) || spec.env.contains_key(name)
+    };
+    if spec.task_count() > 1 || matches!(spec.work, Work::Map { .. }) {
+        doubts.extend(of_spellings(&line, is_set));
     }
     for word in ["{item}", "{index}"] {
         if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word)) {

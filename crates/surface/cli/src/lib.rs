@@ -203,12 +203,7 @@ fn job_of(command: &Command) -> Option<String> {
 }
 
 fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
-    // The variable is set for all commands, and means one answer of the server.
-    let usual = std::env::var("PRISM_TIMEOUT")
-        .ok()
-        .and_then(|text| prism_types::parse_duration(&text).ok());
-    let typed = globals.timeout.filter(|limit| Some(*limit) != usual);
-    match (typed, &mut command) {
+    match (globals.typed_timeout(), &mut command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         _ => {}

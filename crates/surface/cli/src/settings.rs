@@ -108,6 +108,13 @@ impl Target {
 }
 
 impl Globals {
+    /// `--timeout` of this command line. The variable is set for all commands, and means one answer of the server.
+    pub fn typed_timeout(&self) -> Option<prism_types::Millis> {
+        let usual = std::env::var("PRISM_TIMEOUT").ok();
+        let usual = usual.and_then(|text| prism_types::parse_duration(&text).ok());
+        self.timeout.filter(|limit| Some(*limit) != usual)
+    }
+
     /// How long to wait for one answer.
     pub fn patience(&self) -> std::time::Duration {
         std::time::Duration::from_millis(self.timeout.map_or(30_000, |t| t.0.max(1)))

@@ -11,8 +11,15 @@ use crate::output::text::quoted;
 /// # Errors
 /// When there is nothing at a relative one.
 pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
-    let again = again_in_place(&submission.spec.volumes, directory);
-    submission.spec.volumes.extend(again);
+    let spec = &mut submission.spec;
+    for again in again_in_place(&spec.volumes, directory) {
+        // Its name alone is not to hide what was sent under that name.
+        let hides = |first: &VolumeSpec| first.path == again.path && covered(spec, first).is_some();
+        match spec.volumes.iter().position(hides) {
+            Some(first) => spec.volumes[first] = again,
+            None => spec.volumes.push(again),
+        }
+    }
     let volumes = submission.spec.volumes.iter_mut().enumerate();
     volumes.into_iter().try_for_each(|(n, volume)| {
         let found = find(volume, directory);
@@ -60,6 +67,43 @@ fn again_in_place(volumes: &[VolumeSpec], directory: &Path) -> Vec<VolumeSpec> {
     });
     more.truncate(limits::VOLUMES_MAX.saturating_sub(volumes.len()));
     more
+}
+
+/// A file that is sent, in whose place tasks see a volume.
+fn covered<'a>(spec: &'a JobSpec, volume: &VolumeSpec) -> Option<&'a str> {
+    let is_it = |path: &&str| Path::new(TASK_DIR).join(path).starts_with(&volume.at);
+    spec.files.iter().map(|file| &*file.path).find(is_it)
+}
+
+/// What tasks will not find or write as they do by hand; of volumes that were located.
+pub fn doubts(spec: &JobSpec) -> Vec<String> {
+    let hidden = |volume: &VolumeSpec| {
+        let file = covered(spec, volume)?;
+        let within = Path::new(TASK_DIR).join(file);
+        let within = within.strip_prefix(&volume.at).ok()?.to_owned();
+        let is_there =
+            within.as_os_str().is_empty() || Path::new(&volume.path).join(within).exists();
+        (!is_there).then(|| format!("tasks do not see {file}: the volume {} is in its place; name another, as in PATH:other", volume.path))
+    };
+    let closed = |volume: &VolumeSpec| {
+        let is_above = |other: &&VolumeSpec| {
+            other.read_only && Path::new(&volume.path).starts_with(&other.path)
+        };
+        let above = spec
+            .volumes
+            .iter()
+            .find(is_above)
+            .filter(|_| !volume.read_only)?;
+        Some(format!(
+            "{} is read-only through {}; tasks write to it as {}",
+            volume.path, above.at, volume.at
+        ))
+    };
+    let volumes = spec.volumes.iter();
+    volumes
+        .flat_map(|volume| [hidden(volume), closed(volume)])
+        .flatten()
+        .collect()
 }
 
 fn with_home(path: &str) -> PathBuf {

@@ -28,7 +28,7 @@ pub(super) fn command(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         if line.trim().is_empty() {
             return Err(c.error("an empty command"));
         }
-        return Ok(vec!["sh".to_owned(), "-c".to_owned(), line.to_owned()]);
+        return Ok(crate::shell_line::command_of(line));
     }
     let mut args = Vec::new();
     let mut bytes = 0;

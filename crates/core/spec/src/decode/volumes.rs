@@ -23,10 +23,24 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
         return Ok(Vec::new());
     };
     let mut out: Vec<VolumeSpec> = Vec::new();
+    let mut names = Vec::new();
     for item in list.items("a list of folders", limits::VOLUMES_MAX)? {
-        let volume = volume(&item)?;
+        let mut volume = volume(&item)?;
+        // `train/images` and `test/images` keep their paths.
+        let same_name = names.iter().position(|name| *name == volume.at);
+        names.push(volume.at.clone());
+        if let Some((first, at)) = same_name.zip(own_place(&volume)) {
+            volume.at = at;
+            if let Some(at) = own_place(&out[first]) {
+                out[first].at = at;
+            }
+        }
+        out.push(volume);
+    }
+    let items = list.items("a list of folders", limits::VOLUMES_MAX)?;
+    for (n, (item, volume)) in items.zip(&out).enumerate() {
         let inside = |a: &str, b: &str| a == b || a.starts_with(&format!("{b}/"));
-        if let Some(other) = out
+        if let Some(other) = out[..n]
             .iter()
             .find(|v| inside(&v.at, &volume.at) || inside(&volume.at, &v.at))
         {
@@ -36,9 +50,17 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
             );
             return Err(item.error(message));
         }
-        out.push(volume);
     }
     Ok(out)
+}
+
+/// The place of its relative path, of one that is seen by its name.
+fn own_place(volume: &VolumeSpec) -> Option<String> {
+    let is_by_name = place(name_of(&volume.path)).is_ok_and(|at| at == volume.at);
+    let is_relative = !volume.path.starts_with(['/', '~']);
+    place(&volume.path)
+        .ok()
+        .filter(|_| is_by_name && is_relative)
 }
 
 fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {

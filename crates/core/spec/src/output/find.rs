@@ -79,6 +79,25 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     }
 }
 
+/// The last line of an output, if an object stands in it beside other text.
+pub fn object_beside_text(output: &[u8]) -> Option<String> {
+    const LONGEST: usize = 4096;
+    let output = output.trim_ascii_end();
+    let line = &output[start_of_line(output, output.len())..];
+    let line = std::str::from_utf8(line)
+        .ok()
+        .filter(|line| line.len() <= LONGEST)?
+        .trim();
+    let object = line.get(line.find('{')?..=line.rfind('}')?)?;
+    let is_beside =
+        object.len() < line.len() && object.contains(':') && object::read(object).is_ok();
+    let is_own = matches!(
+        last_object(line.as_bytes()),
+        Last::Object(_) | Last::Broken(_)
+    );
+    (is_beside && !is_own).then(|| line.chars().take(SHOWN).collect())
+}
+
 /// The value of a field, as JSON, in the last object that has it.
 pub fn last_with(output: &[u8], field: &str) -> Option<String> {
     let mut objects = Objects::of(output, Some(field)).filter_map(Result::ok);

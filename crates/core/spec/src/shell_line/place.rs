@@ -1,12 +1,13 @@
 //! Follows a line for the shell as the shell reads it, to know how a value is to be written where it stands.
 
 use super::document::{Document, Read};
+use super::inner::{At, Inner};
 use super::role::Role;
-use super::{one_word, words};
+use super::{one_word, quoted, words};
 
 /// What follows is read as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum In {
+pub(super) enum In {
     /// Words, within so many open parentheses.
     Words(u32),
     /// `((…))`, within so many more: `<<` is a number's there.
@@ -42,12 +43,18 @@ pub(super) struct Place {
     value_end: usize,
     /// One for each [`In::Words`] of `inside`.
     roles: Vec<Role>,
+    /// The word that is being written, if it is a line for another shell, and in how many such words this line is.
+    inner: Option<Box<Inner>>,
+    shells: u8,
 }
 
 impl Place {
-    pub fn new(length: usize) -> Self {
+    /// A line that is within so many others.
+    pub fn within(shells: u8) -> Self {
         Self {
-            out: String::with_capacity(length),
+            inner: None,
+            shells,
+            out: String::new(),
             inside: vec![In::Words(0)],
             announced: Vec::new(),
             documents: Vec::new(),
@@ -61,15 +68,39 @@ impl Place {
     /// Writes text of the line itself.
     pub fn text(&mut self, text: &str) {
         for c in text.chars() {
+            let at = self.at();
+            let is_quote = matches!((at.now, c), (In::Words(_), '"' | '\'')) && !at.is_escaped;
+            let begins_line = |role: &Role| role.begins_line(&self.out);
+            if is_quote && self.inner.is_none() && self.roles.last().is_some_and(begins_line) {
+                self.inner = Inner::begin(at.depth, self.shells);
+            }
             self.pass(c);
+            let depth = self.inside.len();
+            self.inner.take_if(|inner| !inner.pass(c, at, depth));
             self.out.push(c);
         }
     }
 
-    /// Writes a value, as data.
-    pub fn value(&mut self, value: &str) {
+    /// Writes a value, as data; `next` is the character after it. All of another shell's line is a command, as it is of this one.
+    pub fn value(&mut self, value: &str, next: Option<char>) {
+        let at = self.at();
+        let inner = self.inner.as_mut().filter(|inner| inner.gets(at));
+        let is_inner = inner.is_some();
+        let is_last = matches!(
+            (at.now, next),
+            (In::Single, Some('\'')) | (In::Double, Some('"'))
+        );
+        let value = match inner.map(|inner| &mut inner.place) {
+            Some(place) if !(place.out.is_empty() && is_last) => {
+                let from = place.out.len();
+                place.value(value, None);
+                &place.out[from..].to_owned()
+            }
+            _ => value,
+        };
         let is_one_word = |role: &Role| role.is_one_word(&self.out);
-        let mut text = match self.now() {
+        let mut text = match at.now {
+            In::Words(_) if is_inner => quoted(value),
             In::Words(_) if self.roles.last().is_some_and(is_one_word) => one_word(value),
             In::Words(_) | In::Numbers(_) | In::Ticks | In::Word => words(value),
             In::Double => with_backslashes(value, "\\\"$`"),
@@ -93,6 +124,14 @@ impl Place {
             self.leave_document(self.ends_document());
         }
         self.out
+    }
+
+    fn at(&self) -> At {
+        At {
+            now: self.now(),
+            depth: self.inside.len(),
+            is_escaped: self.escapes,
+        }
     }
 
     fn now(&self) -> In {

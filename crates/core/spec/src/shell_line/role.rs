@@ -9,8 +9,9 @@ const BEFORE_ASSIGNMENT: &[&str] = &[
 /// What the current word is to its command.
 #[derive(Debug, Default)]
 pub(super) struct Role {
-    /// Where it begins.
+    /// Where it begins, and where its command does.
     start: usize,
+    command: usize,
     /// Whether the program was named before it.
     is_argument: bool,
     is_redirected: bool,
@@ -21,6 +22,7 @@ impl Role {
     pub fn at(start: usize) -> Self {
         Self {
             start,
+            command: start,
             ..Self::default()
         }
     }
@@ -32,7 +34,7 @@ impl Role {
             // A command within the word has a role of its own.
             '(' if line.ends_with('$') => return,
             '&' | '|' if line.ends_with(['<', '>']) => {}
-            ';' | '&' | '|' | '(' | '\n' => *self = Self::default(),
+            ';' | '&' | '|' | '(' | '\n' => *self = Self::at(line.len() + 1),
             '<' | '>' => self.is_redirected = true,
             ' ' | '\t' if word.is_empty() => {}
             ' ' | '\t' => {
@@ -48,6 +50,24 @@ impl Role {
     /// Whether what follows `line` is part of such a word.
     pub fn is_one_word(&self, line: &str) -> bool {
         self.is_redirected || (!self.is_argument && is_assignment(self.word(line)))
+    }
+
+    /// Whether what follows `line` is a line for another shell.
+    pub fn begins_line(&self, line: &str) -> bool {
+        const LONGEST: usize = 512;
+        let before = line.get(self.command..).unwrap_or_default();
+        if before.len() > LONGEST || !self.word(line).is_empty() {
+            return false;
+        }
+        let is_no_program = |word: &&str| {
+            let is_wrapper = super::WRAPPERS.contains(word);
+            is_assignment(word)
+                || *word == "exec"
+                || BEFORE_ASSIGNMENT.contains(word) && !is_wrapper
+        };
+        let words = before.split_whitespace().skip_while(is_no_program);
+        let words: Vec<String> = words.chain(["line"]).map(str::to_owned).collect();
+        super::line_in(&words) == Some(words.len() - 1)
     }
 
     fn word<'a>(&self, line: &'a str) -> &'a str {

@@ -242,7 +242,9 @@ pub(super) fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>,
             Some(state) => {
                 return Err(Rejection::new(
                     Reason::DependencyFailed,
-                    format!("job {dep}, which it runs after, ended as {state}; retry that first"),
+                    format!(
+                        "job {dep}, which it runs after, ended as {state}; retry that first, or if that was submitted anew, submit this one anew too"
+                    ),
                 ));
             }
         }

@@ -27,6 +27,9 @@ pub use submit::{never, send, warn};
 pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 pub use what::WhatArgs;
 
+/// Told to who gives work a `--timeout`.
+pub const NO_TIME_LIMIT: &str = "--timeout is how long to wait for an answer of the server; the time of a task is limited with --time-limit";
+
 /// Label by which `run` finds its runs again.
 pub const RUN_LABEL: &str = "prism-run-digest";
 /// The same without its limits.
@@ -97,8 +100,9 @@ impl JobCommand {
             Self::Wait(args) => {
                 args.time_limit.get_or_insert(limit);
             }
-            Self::Submit(_) => out.note(
-                "--timeout is how long to wait for an answer of the server; the time of a task is limited with --time-limit",
+            Self::Submit(_) => out.note(NO_TIME_LIMIT),
+            Self::Retry { .. } => out.note(
+                "--timeout is how long to wait for an answer of the server; for another time limit submit the job anew, with --time-limit",
             ),
             _ => {}
         }

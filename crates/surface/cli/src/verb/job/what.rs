@@ -194,9 +194,17 @@ impl WhatArgs {
         let Some((what, field, _)) = given.iter().find(|(.., is_given)| *is_given) else {
             return Ok(());
         };
-        Err(Failure::usage(format!(
+        let refused = Failure::usage(format!(
             "{what} cannot be used with a job file, which says it itself as `{field}`"
-        )))
+        ));
+        let takes_more = !self.files.is_empty() || !self.volumes.is_empty();
+        Err(match &self.file {
+            Some(file) if takes_more && !(self.args.is_empty() && self.command.is_empty()) => refused.next(format!(
+                "{} was taken for the job file: --file and --volume take one path each, so repeat them or name the folder",
+                file.display()
+            )),
+            _ => refused,
+        })
     }
 
     /// What the flags say of a job without a file of its own.

@@ -88,6 +88,9 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     let Some(mut submission) = args.what.submission(out)? else {
         return Ok(Exit::Ok);
     };
+    if globals.typed_timeout().is_some() {
+        out.note(job::NO_TIME_LIMIT);
+    }
     let target = match args.local {
         true => None,
         false => crate::starting::target(globals)?,

@@ -1,0 +1,87 @@
+//! Items, scripts and folders as people write them who come from a shell: they mean the same, or it is said that they do not.
+
+use prism_e2e::{Place, Server};
+
+use crate::submitted;
+
+#[test]
+fn an_item_is_data_also_to_a_shell_within_the_line() {
+    let place = Place::new();
+    let item = r#"R&D's "$2026" `x` \n;"#;
+    place.write("list", format!("{item}\n"));
+    let lines = [
+        r#"bash -o pipefail -c 'printf "%s\n" "{item}" | cat'"#,
+        r#"cd . && A=1 timeout 50 sh -c "printf '%s\n' \"$(true){item}\"""#,
+        r#"sh -c 'printf "%s\n" "'{item}'"'"#,
+        r#"sh -c 'sh -c "printf \"%s\n\" \"{item}\""'"#,
+        r#"sh -c 'printf "%s\n" "$1"' _ "{item}""#,
+    ];
+    let all = lines.join("; ");
+    place.ctl(&["run", "--map", "list", "--", &all]).expect(0);
+    let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
+    assert_eq!(printed, format!("{item}\n").repeat(lines.len()));
+}
+
+#[test]
+fn an_item_that_is_all_of_an_inner_line_is_a_command() {
+    let place = Place::new();
+    place.write("list", "echo a | tr a b\n");
+    let line = ["run", "--map", "list", "--", "bash -c \"{item}\""];
+    place.ctl(&line).expect(0);
+    let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
+    assert_eq!(printed, "b\n");
+}
+
+#[test]
+fn a_command_is_read_by_the_shell_of_its_first_line() {
+    let server = Server::start();
+    let text = "job: two\ncommand: |\n  #!/usr/bin/env bash\n  all=(1 2); echo ${all[1]}{index}";
+    submitted(&server, text).expect(0);
+    assert_eq!(server.ctl(&["job", "logs", "two"]).expect(0).stdout, "20\n");
+}
+
+#[test]
+fn spellings_of_other_tools_are_named() {
+    let place = Place::new();
+    place.write("list", "a.csv\n");
+    for (line, told) in [
+        ("echo {item} ${item%.csv}", "are the shell's"),
+        ("echo {item} {.}", "{.} stays as it is"),
+    ] {
+        let flags = ["run", "--timeout", "50s", "--map", "list", "--", line];
+        let said = place.ctl(&flags).expect(0).stderr;
+        assert!(
+            said.contains(told) && said.contains("--time-limit"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn folders_of_one_name_keep_their_paths() {
+    let place = Place::new();
+    for folder in ["data", "results/data", "train/images", "test/images"] {
+        std::fs::create_dir_all(place.work().join(folder)).expect("a folder");
+        place.write(&format!("{folder}/a"), format!("{folder} "));
+    }
+    let volumes = ["results/data", "train/images", "test/images"].map(|v| ["--volume", v]);
+    let command = [
+        "--file",
+        "data",
+        "--",
+        "cat data/a results/data/a t*/images/a",
+    ];
+    let line = [&["run"], &volumes.concat()[..], &command].concat();
+    let printed = place.ctl(&line).expect(0).stdout;
+    assert_eq!(printed, "data results/data test/images train/images ");
+}
+
+#[test]
+fn an_object_beside_text_is_said_not_to_count() {
+    let server = Server::start();
+    let text =
+        "job: last\ncommand: |\n  echo '{\"acc\": 0.1}'; echo 'Final: {\"acc\": 0.9} in 3 s'";
+    submitted(&server, text).expect(0);
+    let said = server.ctl(&["job", "get", "last"]).expect(0).stdout;
+    assert!(said.contains("its result is of an earlier line"), "{said}");
+}

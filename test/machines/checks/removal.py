@@ -59,14 +59,17 @@ def joined():
     assert "own-service-groups" in said, said
 
 
-@check("a task is told of its account's limit on processes", accounts_have_sandboxes(), on=PLACE)
+@check("a task and a command in a sandbox are told of their account's limit on processes", accounts_have_sandboxes(), on=PLACE)
 def processes_of_account():
     limit = "systemctl set-property --runtime user@$(id -u anna).service TasksMax="
-    many = "prismctl run -- 'for i in $(seq 200); do sleep 9 & done; wait'"
+    many = "sh -c 'for i in $(seq 200); do sleep 9 & done; wait'"
+    box = f"prismctl sandbox create --name many && prismctl sandbox exec many -- {many}; prismctl sandbox rm many"
     run(f"loginctl enable-linger anna && systemctl start user@$(id -u anna) && {limit}100")
-    said = run(["su", "anna", "-c", f"cd; XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user start prismd; {many}"], status=None)
+    begin = "cd; XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user start prismd"
+    both = [run(["su", "anna", "-c", f"{begin}; {work}"], status=None) for work in (f"prismctl run -- {many}", box)]
     run(f"{limit}infinity")
-    assert "of this account" in " ".join(said.split()), said
+    for said in both:
+        assert "of this account" in " ".join(said.split()), said
 
 
 @check("a removal ends all that ran and leaves settings and data", on=PLACE)

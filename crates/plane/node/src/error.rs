@@ -235,9 +235,7 @@ impl NodeError {
             Self::Store(_) | Self::Control(_) | Self::Worker(WorkerError::Damaged(_)) => {
                 "restore the directory, or start empty: --data-dir DIR"
             }
-            Self::Listen(..) => {
-                "take a free port: --api 127.0.0.1:0, or `api` in the settings file"
-            }
+            Self::Listen(_, e) => other_address(e),
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Refused(_) => "start it again",
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
@@ -288,5 +286,15 @@ impl NodeError {
                 "on a server: prismctl server join-token; then start this with --token-file FILE"
             }
         }
+    }
+}
+
+/// What to do where the API cannot listen.
+fn other_address(e: &io::Error) -> &'static str {
+    match e.kind() {
+        io::ErrorKind::AddrNotAvailable => {
+            "name an address that this machine has (ip address): --api, or `api` in the settings file"
+        }
+        _ => "take a free port: --api 127.0.0.1:0, or `api` in the settings file",
     }
 }

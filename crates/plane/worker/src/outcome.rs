@@ -70,43 +70,11 @@ pub(crate) fn collect(
     if let Some(why) = metric.and_then(|metric| beam::value_lost(metric, &report, &last, dir)) {
         add(&mut report.detail, &why);
     }
-    // Of a beam it is told above, by its metric.
-    if let (Last::Object(found), None) = (&last, metric)
-        && let Some(why) = &found.passed_over
-    {
-        let why = format!("its result is of an earlier line: {why}");
-        add(&mut report.detail, &why);
+    if metric.is_none() {
+        // Of a beam that is told above, by its metric.
+        note_passed_over(&mut report, &last, beside_text.take());
     }
-    let is_well = metric.is_none() && report.failure().is_none();
-    if let Some(line) = beside_text.take().filter(|_| is_well) {
-        let what = match &last {
-            Last::Object(_) => "its result is of an earlier line",
-            Last::Broken(_) | Last::None => "it has no result",
-        };
-        let why =
-            format!("{what}: an object counts only on a line of its own, and this is not: {line}");
-        add(&mut report.detail, &why);
-    }
-    let result = match last {
-        Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
-        Last::Object(found) => {
-            let bytes = found.text.len();
-            let why = format!("its result has {bytes} bytes, and at most {RESULT_MAX} are kept");
-            add(&mut report.detail, &why);
-            // A beam is ranked all the same.
-            metric.and_then(|_| beam::small_fields(&found.text))
-        }
-        Last::Broken(why) => {
-            add(
-                &mut report.detail,
-                &format!(
-                    "it has no result: the last line that looks like an object is none: {why}"
-                ),
-            );
-            None
-        }
-        Last::None => None,
-    };
+    let result = result_of(last, metric, &mut report.detail);
     let failed = report.failure().is_some() && report.cause != StopCause::Requested;
     let tail = match (failed, report.stderr_bytes, report.stdout_bytes) {
         (true, 1.., 0) => last_words(&read(Stream::Stderr, WORDS_MAX)),
@@ -127,6 +95,47 @@ pub(crate) fn collect(
         report,
         result,
         tail,
+    }
+}
+
+/// Says so where the end of an output looks like a result and is none.
+fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<String>) {
+    let (what, passed_over) = match last {
+        Last::Object(found) => (
+            "its result is of an earlier line",
+            found.passed_over.clone(),
+        ),
+        Last::Broken(_) | Last::None => ("it has no result", None),
+    };
+    let beside_text = beside_text.filter(|_| report.failure().is_none());
+    let beside_text = beside_text
+        .map(|line| format!("an object counts only on a line of its own, and this is not: {line}"));
+    if let Some(why) = beside_text.or(passed_over) {
+        add(&mut report.detail, &format!("{what}: {why}"));
+    }
+}
+
+/// What is kept as the result; `detail` gets why that is not all of it.
+fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<String> {
+    match last {
+        Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
+        Last::Object(found) => {
+            let bytes = found.text.len();
+            let why = format!("its result has {bytes} bytes, and at most {RESULT_MAX} are kept");
+            add(detail, &why);
+            // A beam is ranked all the same.
+            metric.and_then(|_| beam::small_fields(&found.text))
+        }
+        Last::Broken(why) => {
+            add(
+                detail,
+                &format!(
+                    "it has no result: the last line that looks like an object is none: {why}"
+                ),
+            );
+            None
+        }
+        Last::None => None,
     }
 }
 

@@ -21,12 +21,12 @@ pub fn size(bytes: u64) -> String {
     format!("{bytes} bytes")
 }
 
-/// Names, in the report of a run that is over, each limit that it hit. `memory` is the limit of the run or of the sandbox that it is in.
+/// Names, in the report of a run that is over, each limit that it hit. `memory` and `pids` are the limits of the run or of the sandbox that it is in.
 pub fn name_them(
     report: &mut RunReport,
     run: &Run,
     outcome: Outcome,
-    (memory, files): (u64, Files),
+    (memory, pids, files): (u64, u32, Files),
     has_groups: bool,
 ) {
     let mut notes = Vec::new();
@@ -73,7 +73,7 @@ pub fn name_them(
         };
         notes.push(format!("{limit} processes and threads was hit {times}"));
         // The kernel counts a refusal here too where a group above has less room.
-        let is_less = |free: u64| free < u64::from(run.limits.pids);
+        let is_less = |free: u64| free < u64::from(pids);
         if cgroup::free_processes().is_some_and(is_less)
             && let Some(all) = cgroup::SharedLimit::processes().limit
         {

@@ -55,10 +55,11 @@ impl Supervisor {
         }
         self.find_cause(&mut report, run, outcome);
         let unhappy = report.exit != ExitStatus::Code(0);
-        let memory = match run.kind {
-            Kind::Exec(parent) => self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0),
-            _ => run.limits.memory.0,
+        let within = match run.kind {
+            Kind::Exec(parent) => self.runs[parent].as_ref().unwrap_or(run),
+            _ => run,
         };
+        let (memory, pids) = (within.limits.memory.0, within.limits.pids);
         let files = Files::of(self.table[index].room(), largest);
         if report.cause == StopCause::None && !unhappy && files.refused() {
             // A shell that outlives a program without room for its files ends well, with half of them.
@@ -68,7 +69,7 @@ impl Supervisor {
             &mut report,
             run,
             outcome,
-            (memory, files),
+            (memory, pids, files),
             self.driver.is_some(),
         );
         report

@@ -21,10 +21,9 @@ pub fn troubles() -> Vec<Capability> {
 pub fn start_if_stopped(address: &str) -> Option<&'static str> {
     let scope = crate::own_node::service_at(address)?;
     let shown = output(&format!(
-        "systemctl{scope} show prismd.service --property=ActiveState,UnitFileState"
+        "systemctl{scope} show prismd.service --property=ActiveState"
     ));
-    let has = |line| shown.lines().any(|shown| shown == line);
-    (has("ActiveState=inactive") && has("UnitFileState=enabled"))
+    (shown.trim() == "ActiveState=inactive")
         .then(|| crate::own_node::how_to_start("", !scope.is_empty()))
 }
 

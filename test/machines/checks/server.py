@@ -320,7 +320,7 @@ def readings():
     try:
         until(is_counted, "the memory of the sandbox")
     finally:
-        run("prismctl sandbox rm held; systemctl set-property --runtime prismd MemoryMax=infinity")
+        run("prismctl sandbox rm held; systemctl set-property --runtime prismd MemoryMax=infinity && systemctl revert prismd")
 
 
 @contextlib.contextmanager

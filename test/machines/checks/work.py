@@ -86,9 +86,11 @@ def automount():
 
 @check("huge pages are not offered as memory", ROOT, on="")
 def huge_pages():
-    before = document("prismctl doctor")["host"]["memory"]
+    # Outside of the login, whose own limit is lower.
+    doctor = "systemd-run --quiet --scope prismctl doctor"
+    before = document(doctor)["host"]["memory"]
     run("sysctl vm.nr_hugepages=100")
-    after = document("prismctl doctor")["host"]["memory"]
+    after = document(doctor)["host"]["memory"]
     run("sysctl vm.nr_hugepages=0")
     assert before != after, before
 

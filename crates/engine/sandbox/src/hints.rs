@@ -137,6 +137,16 @@ pub fn how_it_died(status: Option<i32>) -> String {
     }
 }
 
+/// What to add to an error that a service's filter of system calls may be the cause of.
+pub fn of_refusal(error: &str) -> &'static str {
+    match error.contains("Operation not permitted") && has_filter() && !in_container() {
+        true => {
+            "; RestrictSUIDSGID= or SystemCallFilter= of a service forbids that (systemctl cat prismd)"
+        }
+        false => "",
+    }
+}
+
 /// The setting that forbids a kind of namespace, other than those of users.
 fn forbidden_namespace() -> Option<String> {
     let all =

@@ -171,7 +171,8 @@ impl Template {
                     said = format!("its process died{how}");
                 }
                 if said != "ok" {
-                    return Err(format!("prepare the template of sandboxes: {said}"));
+                    let why = crate::hints::of_refusal(&said);
+                    return Err(format!("prepare the template of sandboxes: {said}{why}"));
                 }
                 let masked = MASKED.iter().filter_map(|name| {
                     let meta = fs::metadata(Path::new("/proc").join(name)).ok()?;

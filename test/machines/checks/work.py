@@ -20,6 +20,13 @@ def doctor():
     all_well()
 
 
+@check("doctor is right in a folder of root's, where su leaves an account", ROOT and KERNEL >= (5, 11), on="bookworm-root")
+def in_closed_folder():
+    # An account's own closed folder is open to it in its user namespace.
+    found = run("cd $(mktemp -d) && su anna -c 'prismctl doctor'")
+    assert re.search("^sandboxes run here", found, re.M) and re.search(r"^openat2 +ok\b", found, re.M), found
+
+
 @check("doctor says why an ordinary account has no sandboxes", not SANDBOXES)
 def no_sandboxes():
     said = " ".join(run("prismctl doctor", status=1).split())

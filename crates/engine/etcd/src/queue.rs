@@ -166,15 +166,16 @@ impl Engine {
     /// Raises the floor.
     async fn drop_before(&self, to: Revision) -> Result<(), StoreError> {
         self.mirror.table.running()?;
+        let Some(held) = self.held() else {
+            let leader = self.who_leads();
+            return Err(StoreError::NotLeader { leader });
+        };
+        // Only a leader knows the latest revision: the copy of any other server may be behind.
         let status = self.mirror.table.status(true);
         if to > status.revision {
             let latest = status.revision;
             return Err(StoreError::Ahead { asked: to, latest });
         }
-        let Some(held) = self.held() else {
-            let leader = self.who_leads();
-            return Err(StoreError::NotLeader { leader });
-        };
         if to <= status.oldest {
             return Ok(());
         }

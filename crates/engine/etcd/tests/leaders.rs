@@ -38,8 +38,11 @@ async fn of_two_servers_one_leads_and_the_other_says_who() {
     .await;
     let refused = second.commit(leadership.fence, put("b")).await.unwrap_err();
     assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
-    let refused = second.compact(Revision(1)).await.unwrap_err();
-    assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
+    // Whether or not it has heard of that revision.
+    for to in [Revision(1), Revision(1000)] {
+        let refused = second.compact(to).await.unwrap_err();
+        assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
+    }
     assert_eq!(keys(&second).await, ["a"]);
     assert!(first.status().leader && !second.status().leader);
 

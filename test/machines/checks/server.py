@@ -315,7 +315,8 @@ def readings():
     def is_counted():
         nodes = document("prismctl node ls")
         read = (nodes["items"] if isinstance(nodes, dict) else nodes)[0]["readings"]
-        return read["memory_total"] == 900 << 20 and read["memory_used"] > 150 << 20
+        # A node that has just started has sent none yet.
+        return read and read["memory_total"] == 900 << 20 and read["memory_used"] > 150 << 20
 
     try:
         until(is_counted, "the memory of the sandbox")

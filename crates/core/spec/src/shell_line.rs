@@ -38,9 +38,12 @@ fn one_word(value: &str) -> String {
 fn split(value: &str) -> Option<Vec<String>> {
     let (mut out, mut word) = (Vec::new(), None::<String>);
     let mut chars = value.chars();
+    let mut has_closed = false;
     while let Some(c) = chars.next() {
+        let opens = matches!(c, '\'' | '"') && (has_closed || may_open(word.as_deref()));
+        has_closed = opens;
         match c {
-            '\'' | '"' => {
+            _ if opens => {
                 let word = word.get_or_insert_default();
                 loop {
                     match chars.next()? {
@@ -55,6 +58,11 @@ fn split(value: &str) -> Option<Vec<String>> {
     }
     out.extend(word);
     Some(out)
+}
+
+/// Whether a quote opens after so much of a word: not within a name, as in `5'UTR_vs_3'UTR.fa`, but in `-F','` and `name='a b'`.
+fn may_open(word: Option<&str>) -> bool {
+    word.is_none_or(|word| word.starts_with('-') || !word.ends_with(char::is_alphanumeric))
 }
 
 /// The value that has these words.

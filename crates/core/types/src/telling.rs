@@ -19,6 +19,29 @@ pub fn telling_line(text: &str) -> &str {
         .trim_start()
 }
 
+/// That line for people, with what it cannot be read without: the next where it ends with a colon, and what was said last after a
+/// traceback. Nothing tells whether Python ended with that, or the program logged it and went on.
+pub fn telling_words(text: &str) -> String {
+    let (told, said) = (telling_line(text), lines_of(text));
+    let Some(at) = said.iter().rposition(|line| line.trim_start() == told) else {
+        return told.to_owned();
+    };
+    let after = tools::without_ignored(&said[at + 1..]);
+    let (before, mut after) = (&said[..at], &after[..]);
+    let mut words = told.to_owned();
+    if !tools::ends_traceback(before) {
+        return words;
+    }
+    if let Some((next, rest)) = after.split_first().filter(|_| told.ends_with(':')) {
+        (words, after) = (format!("{told} {}", next.trim_start()), rest);
+    }
+    let is_own = |line: &&&str| !beside::is_beside(line) && !tools::is_of_another(line);
+    match after.iter().rfind(is_own) {
+        Some(last) => format!("{words}; then: {last}"),
+        None => words,
+    }
+}
+
 /// Whether a program's last words are more than warnings and the like.
 pub fn names_error(text: &str) -> bool {
     let said = lines_of(text);
@@ -47,11 +70,14 @@ pub fn telling(reason: Option<Reason>, message: &str) -> &str {
 
 /// The same with the signal that ended it: `signal 11 (segmentation fault): reading a.csv`.
 pub fn telling_with(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
-    let told = telling(reason, message);
+    let told = match reason {
+        Some(Reason::ExitCode | Reason::Signal) => telling_words(message),
+        _ => telling(reason, message).to_owned(),
+    };
     let signal = signal.filter(|_| reason == Some(Reason::Signal));
     match signal.map(signal_text) {
         Some(signal) if !told.contains(&signal) => format!("{signal}: {told}"),
-        _ => told.to_owned(),
+        _ => told,
     }
 }
 

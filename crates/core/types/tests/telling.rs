@@ -3,7 +3,7 @@
 #[path = "telling/recorded.rs"]
 mod recorded;
 
-use prism_types::telling_line;
+use prism_types::{telling_line, telling_words};
 use recorded::RECORDED;
 
 /// What a program printed, and the line that tells.
@@ -172,4 +172,22 @@ fn the_line_that_names_the_error_of_a_real_tool_is_told() {
 fn a_program_that_only_says_how_it_is_used_is_told_so() {
     let said = "Usage: load.py FILE\n  FILE  the table\n";
     assert_eq!(telling_line(said), "Usage: load.py FILE");
+}
+
+#[test]
+fn what_is_said_last_after_a_traceback_is_told_too() {
+    let way = "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    f()\n";
+    for (end, told) in [
+        (
+            "KeyError: 'a'\nno column 'age'\nINFO closing\n",
+            "KeyError: 'a'; then: no column 'age'",
+        ),
+        (
+            "AssertionError: \nArrays are not equal\n",
+            "AssertionError: Arrays are not equal",
+        ),
+        ("KeyError: 'a'\nmake: *** [all] Error 1\n", "KeyError: 'a'"),
+    ] {
+        assert_eq!(telling_words(&format!("{way}{end}")), told);
+    }
 }

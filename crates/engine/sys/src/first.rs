@@ -35,10 +35,10 @@ macro_rules! programs {
 // The idle one waits for a child's end (SIGCHLD, which whoever starts it has blocked), collects all that have ended, and waits
 // again.
 //
-// The waiting one collects children until number 2 is over, which is the first that it started, and then all that have ended with
-// it. If none is left it writes a record to descriptor 3 (see `Record`), and ends: its second argument's first 16 bytes, the wait
+// The waiting one collects children until the program is over, whose number is the rest of its second argument, and then all that have
+// ended with it. If none is left it writes a record to descriptor 3 (see `Record`), and ends: its second argument's first 16 bytes, the wait
 // status, whether others live, what the children used, and what is free in its root. If some are left it writes one that says so,
-// collects them all, and writes the last one. It ends with 1 if there is no number 2.
+// collects them all, and writes the last one. It ends with 1 if there is no child of that number.
 #[cfg(target_arch = "x86_64")]
 programs!(
     ".macro prism_first_introduce",
@@ -93,6 +93,17 @@ programs!(
     "prism_waiting_code:",
     "mov rbx, [rsp + 16]",
     "sub rsp, 288",
+    "xor r12d, r12d",
+    "lea rsi, [rbx + 16]",
+    "9:",
+    "movzx eax, byte ptr [rsi]",
+    "sub eax, 48",
+    "js 22f",
+    "imul r12, r12, 10",
+    "add r12, rax",
+    "inc rsi",
+    "jmp 9b",
+    "22:",
     "prism_first_introduce",
     "2:",
     "mov rdi, -1",
@@ -101,7 +112,7 @@ programs!(
     "xor r10d, r10d",
     "mov eax, {wait_child}",
     "syscall",
-    "cmp rax, 2",
+    "cmp rax, r12",
     "je 3f",
     "cmp rax, -10",
     "jne 2b",
@@ -217,6 +228,16 @@ programs!(
     "prism_waiting_code:",
     "ldr x19, [sp, #16]",
     "sub sp, sp, #288",
+    "mov x21, #0",
+    "add x9, x19, #16",
+    "mov x11, #10",
+    "9:",
+    "ldrb w10, [x9], #1",
+    "subs x10, x10, #48",
+    "b.mi 22f",
+    "madd x21, x21, x11, x10",
+    "b 9b",
+    "22:",
     "prism_first_introduce",
     "2:",
     "mov x0, #-1",
@@ -225,7 +246,7 @@ programs!(
     "mov x3, #0",
     "mov x8, #{wait_child}",
     "svc #0",
-    "cmp x0, #2",
+    "cmp x0, x21",
     "b.eq 3f",
     "cmn x0, #10",
     "b.ne 2b",
@@ -433,17 +454,29 @@ pub fn program(kind: Kind) -> io::Result<OwnedFd> {
     Ok(file.into())
 }
 
-/// Turns this process into the program behind descriptor `number`. SIGCHLD is to be blocked for the idle one; `tag`, of text, names
-/// the waiting one's record; zeroes are none. Returns only to say why that failed.
-pub fn become_it(_proof: SingleThread, number: u32, tag: [u8; TAG]) -> io::Error {
-    let mut text = [0; TAG + 1];
-    text[..TAG].copy_from_slice(&tag);
-    let tag = if tag == [0; TAG] {
-        std::ptr::null()
-    } else {
-        text.as_ptr().cast()
+/// What the waiting one waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct Awaited {
+    /// The name of its records, of text.
+    pub tag: [u8; TAG],
+    /// The program's number.
+    pub pid: u32,
+}
+
+/// Turns this process into the program behind descriptor `number`. SIGCHLD is to be blocked for the idle one; the waiting one is
+/// told what it waits for. Returns only to say why that failed.
+pub fn become_it(_proof: SingleThread, number: u32, awaited: Option<Awaited>) -> io::Error {
+    // Ten digits, and the null.
+    let mut text = [0; TAG + 11];
+    let argument = match awaited {
+        Some(Awaited { tag, pid }) => {
+            text[..TAG].copy_from_slice(&tag);
+            let _always_fits = write!(&mut text[TAG..], "{pid}");
+            text.as_ptr().cast()
+        }
+        None => std::ptr::null(),
     };
-    let argv = [NAME.as_ptr(), tag, std::ptr::null()];
+    let argv = [NAME.as_ptr(), argument, std::ptr::null()];
     let env: [*const libc::c_char; 1] = [std::ptr::null()];
     let path = c"".as_ptr();
     // SAFETY: texts and lists end with their nulls and live across the call, which does not return if it succeeds.

@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::NonNull;
 
-use crate::first::{self, TAG};
+use crate::first;
 use crate::process::{CLONE_INTO_CGROUP, SingleThread};
 use crate::raw;
 use crate::table::Entry;
@@ -56,13 +56,13 @@ impl Drop for Stack {
     }
 }
 
-/// What the new process becomes after its work: the program behind a descriptor, with its tag; see [`first::become_it`].
+/// What the new process becomes after its work: the program behind a descriptor; see [`first::become_it`].
 #[derive(Clone, Copy, Debug)]
 pub struct Then {
     /// Number of the descriptor.
     pub program: u32,
     /// For a waiting one.
-    pub tag: [u8; TAG],
+    pub awaited: Option<first::Awaited>,
 }
 
 /// How a new process left this one's memory.
@@ -137,7 +137,7 @@ extern "C" fn live<F: FnOnce() -> Result<Option<Then>, String>>(arg: *const u8) 
         }
         Ok(Some(Ok(Some(then)))) => {
             life.orderly = true;
-            let error = first::become_it(life.proof, then.program, then.tag);
+            let error = first::become_it(life.proof, then.program, then.awaited);
             life.orderly = false;
             format!("become the first process of a sandbox: {error}")
         }
@@ -197,7 +197,7 @@ mod tests {
         let (code, state) = sibling(|| {
             Ok(Some(Then {
                 program: 9_999,
-                tag: [0; TAG],
+                awaited: None,
             }))
         });
         assert_eq!(code, Some(0));

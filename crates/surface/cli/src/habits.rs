@@ -1,8 +1,9 @@
 //! What a job expects of `xargs`, Slurm, HyperQueue or W&B and does not get here. It would complete with a wrong result, so this is said first.
 
+mod bash;
 mod sweep;
 
-use prism_spec::{JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
+use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
@@ -27,7 +28,11 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     let mut all = [of_work(submission), of_earlier(spec), of_volumes(spec)].concat();
     all.extend(of_windows(submission));
     all.extend(crate::volumes::doubts(spec));
+    if spec.isolation == IsolationSpec::Sandbox {
+        all.extend(crate::links::doubt(spec));
+    }
     all.extend(of_first_line(spec));
+    all.extend(bash::doubt(spec));
     all
 }
 

@@ -13,6 +13,7 @@ mod examples;
 mod exit;
 mod habits;
 mod input;
+mod links;
 mod listing;
 mod manual;
 mod output;

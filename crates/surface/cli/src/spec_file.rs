@@ -143,12 +143,12 @@ fn resolve(
         .resolve(contents)
         .map_err(|e| Unresolved::Spec(e.to_string()))?;
     volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
-    let has_folder = !folders.is_empty();
+    let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;
     for folder in folders {
         folder.note_unsent(&submission.spec);
     }
     // Build tools go by the times of a project. What was written in the document itself is as new as the newest file.
-    if let Some(newest) = times.values().max().copied().filter(|_| has_folder) {
+    if let Some(newest) = times.values().max().copied().filter(|_| are_compared) {
         let files = submission.spec.files.iter();
         let changed = files.map(|file| times.get(&file.path).copied().unwrap_or(newest));
         submission.spec.file_times = changed.collect();

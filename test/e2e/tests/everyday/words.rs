@@ -85,3 +85,68 @@ fn an_object_beside_text_is_said_not_to_count() {
     let said = server.ctl(&["job", "get", "last"]).expect(0).stdout;
     assert!(said.contains("its result is of an earlier line"), "{said}");
 }
+
+#[test]
+fn apostrophes_within_a_name_stay() {
+    let place = Place::new();
+    place.write("list", "5'UTR_3'UTR.fa\n");
+    let line = "f={item}; echo \"$f\" {item}";
+    place.ctl(&["run", "--map", "list", "--", line]).expect(0);
+    let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
+    assert_eq!(printed, "5'UTR_3'UTR.fa 5'UTR_3'UTR.fa\n");
+}
+
+#[test]
+fn what_only_bash_knows_is_named() {
+    let place = Place::new();
+    place.write("list", "echo '&>'\ntrue &> log\n");
+    let said = place.ctl(&["run", "--map", "list", "--", "{item}"]).stderr;
+    assert!(said.contains("&> runs the command in the back"), "{said}");
+    let said = place.ctl(&["run", "--", "echo '&>' {1..3}"]).stderr;
+    assert!(said.contains("{1..3} stays as it is"), "{said}");
+}
+
+#[test]
+fn files_that_are_sent_one_by_one_keep_their_times() {
+    let place = Place::new();
+    place.write("source", "");
+    place.write("target", "");
+    let target = std::fs::File::open(place.work().join("target")).expect("it opens");
+    let long_ago = std::time::UNIX_EPOCH + std::time::Duration::from_secs(86_400);
+    target.set_modified(long_ago).expect("its time is set");
+    let line = "run --file source --file target -- stat -c %Y target";
+    let printed = place.ctl(&Vec::from_iter(line.split(' '))).expect(0).stdout;
+    assert_eq!(printed, "86400\n");
+}
+
+#[test]
+fn a_link_that_leaves_its_volume_is_named_with_what_shows_it() {
+    let place = Place::new();
+    for folder in ["data/day", "store"] {
+        std::fs::create_dir_all(place.work().join(folder)).expect("a folder");
+    }
+    place.write("store/a", "rows\n");
+    let link = place.work().join("data/day/a");
+    std::os::unix::fs::symlink("../../store/a", link).expect("a link");
+    let read = ["--", "cat data/day/a || true"];
+    let line = [&["run", "--volume", "data"], &read[..]].concat();
+    let said = place.ctl(&line).expect(0).stderr;
+    let advice = said.split_once("which tasks do not see: add --volume ");
+    let more = advice
+        .and_then(|(_, rest)| rest.lines().next())
+        .expect(&said);
+    let line = [&["run", "--volume", "data", "--volume", more], &read[..]].concat();
+    let ran = place.ctl(&line).expect(0);
+    assert_eq!(ran.stdout, "rows\n");
+    assert!(!ran.stderr.contains("is a link"), "{}", ran.stderr);
+}
+
+#[test]
+fn tasks_have_process_numbers_of_their_own() {
+    let place = Place::new();
+    let line = ["run", "--array", "20", "--", "echo $$; sh -c 'echo $$'"];
+    place.ctl(&line).expect(0);
+    let printed = place.ctl(&["job", "logs", "command", "--all"]).expect(0);
+    let numbers = std::collections::BTreeSet::from_iter(printed.stdout.lines());
+    assert!(numbers.len() >= 20, "{numbers:?}");
+}

@@ -258,10 +258,10 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
     };
     // A limit is told as such; of the rest the program itself knows best.
     let own = match why {
-        Reason::ExitCode | Reason::Signal => prism_types::telling_line(&record.stderr_tail),
-        _ => "",
+        Reason::ExitCode | Reason::Signal => prism_types::telling_words(&record.stderr_tail),
+        _ => String::new(),
     };
-    let parts = [own, &report.detail].into_iter();
+    let parts = [&own, &report.detail].into_iter();
     let parts = parts.filter(|part| !part.is_empty());
     let said = parts.map(|part| part.chars().take(300).collect::<String>());
     std::iter::once(what)

@@ -50,7 +50,7 @@ fn is_indented(line: &str) -> bool {
 }
 
 /// Python tells of errors that it passes over, such as those in `__del__`, as it does of others.
-fn without_ignored<'a>(lines: Lines<'a, '_>) -> Vec<&'a str> {
+pub(super) fn without_ignored<'a>(lines: Lines<'a, '_>) -> Vec<&'a str> {
     let mut ignored = false;
     let mut kept = Vec::with_capacity(lines.len());
     for line in lines {
@@ -98,7 +98,7 @@ fn python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         line.starts_with("  File \"").then(error).flatten()
     });
     let ends: Vec<&str> = ends.collect();
-    let own = |line: &&&str| !OF_ANOTHER.iter().any(|name| line.contains(name));
+    let own = |line: &&&str| !is_of_another(line);
     // The other program has said why before Python tells of it.
     let other = || {
         // Of a long way, the beginning may be cut off.
@@ -108,6 +108,17 @@ fn python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     };
     let own = ends.iter().rfind(own).copied();
     own.or_else(other).or(ends.last().copied())
+}
+
+/// Whether a line is Python's error, or the heading before it, about another program that failed.
+pub(super) fn is_of_another(line: &str) -> bool {
+    line.starts_with("Traceback ") || OF_ANOTHER.iter().any(|name| line.contains(name))
+}
+
+/// Whether the last of these lines are the way to an error of Python's.
+pub(super) fn ends_traceback(lines: Lines) -> bool {
+    let mut way = lines.iter().rev().take_while(|line| is_indented(line));
+    way.any(|line| line.starts_with("  File \""))
 }
 
 /// Rust: behind the place, or in one line with it.

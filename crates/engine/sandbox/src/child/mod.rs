@@ -6,6 +6,7 @@
 
 mod harden;
 pub mod own_directory;
+mod pids;
 mod plain;
 mod program;
 mod root;
@@ -177,7 +178,7 @@ pub fn init(
         let Some(pid) = begin(ctx, place, launch, stdio, keep)? else {
             if keep.is_some() {
                 // Where it cannot, it stays what it is.
-                let _ = first::become_it(ctx.proof, program::KEPT, [0; first::TAG]);
+                let _ = first::become_it(ctx.proof, program::KEPT, None);
             }
             process::reap_for_ever()
         };
@@ -193,15 +194,13 @@ pub fn first(
     stdio: Stdio,
     program: BorrowedFd<'_>,
 ) -> Step<Then> {
-    let tag = match (begin(ctx, place, launch, stdio, Some(program))?, ctx.wake) {
-        // The waiting one knows it by its number.
-        (Some(pid), _) if pid != 2 => return Err(format!("the program is number {pid}, not 2")),
-        (_, Wake::News(_, tag)) => tag,
-        (_, Wake::Event(_)) => [0; first::TAG],
+    let awaited = match (begin(ctx, place, launch, stdio, Some(program))?, ctx.wake) {
+        (Some(pid), Wake::News(_, tag)) => Some(first::Awaited { tag, pid }),
+        _ => None,
     };
     Ok(Then {
         program: program::KEPT,
-        tag,
+        awaited,
     })
 }
 
@@ -217,6 +216,9 @@ fn begin(
     process::die_with_parent();
     creds::umask(0);
     join_group(ctx.grouped, &place.joins)?;
+    if let Some(task) = launch.id.as_task() {
+        pids::begin_apart(task);
+    }
     enter(ctx, place, launch)?;
     let has_volumes = launch.volumes().next().is_some();
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));

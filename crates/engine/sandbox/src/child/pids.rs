@@ -1,0 +1,59 @@
+//! Where the process numbers of a task begin. Programs name files by theirs (`tmp.$$`) and seed random numbers with it, and in a new pid
+//! namespace each task's would be 2.
+
+use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use prism_types::TaskRef;
+
+/// 2^32 divided by the golden ratio: its multiples keep as far from each other as can be, however many they are.
+const STRIDE: u32 = 0x9e37_79b9;
+
+/// Has the next process of this pid namespace get a number of the task's own. It tells nothing of the host, and holds between
+/// machines. Where `/proc/sys` is read-only the numbers begin with 2.
+pub fn begin_apart(task: TaskRef) {
+    let limit = fs::read_to_string("/proc/sys/kernel/pid_max").ok();
+    if let Some(limit) = limit.and_then(|text| text.trim().parse().ok()) {
+        let before = number_before(task, limit).to_string();
+        let _read_only = fs::write("/proc/sys/kernel/ns_last_pid", before);
+    }
+}
+
+/// From 1 to half the limit at most, so that the task's next processes have room.
+fn number_before(task: TaskRef, limit: u32) -> u32 {
+    let bits = limit.max(4).ilog2() - 1;
+    let of_job = BuildHasherDefault::<DefaultHasher>::default().hash_one((task.job, task.attempt));
+    // Odd, so that all numbers come before one comes again.
+    let stride = STRIDE >> (32 - bits) | 1;
+    let at = (of_job as u32).wrapping_add(task.index.wrapping_mul(stride));
+    at % (1 << bits) + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use prism_types::JobId;
+
+    use super::*;
+
+    #[test]
+    fn tasks_of_a_job_begin_far_from_each_other() {
+        for (limit, count, apart) in [
+            (32_768, 16_384, 1),
+            (32_768, 64, 50),
+            (4_194_304, 1_000, 50),
+        ] {
+            let task = |index| TaskRef {
+                job: JobId::new(1, 1),
+                index,
+                attempt: 1,
+            };
+            let all: BTreeSet<u32> = (0..count).map(|n| number_before(task(n), limit)).collect();
+            let all = Vec::from_iter(all);
+            assert_eq!(all.len(), count as usize);
+            assert!(all.windows(2).all(|two| two[1] - two[0] >= apart));
+            assert!(all.iter().all(|number| (1..=limit / 2).contains(number)));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Links in volumes that lead somewhere by hand and nowhere in a sandbox. A program that lists a folder passes over them, and completes
+//! without that data.
+
+use std::collections::VecDeque;
+use std::path::{Component, Path, PathBuf};
+
+use prism_spec::{JobSpec, TASK_DIR, VolumeSpec};
+
+use crate::output::text::quoted;
+
+/// Most entries of a volume that are looked at, those nearest to its top: it may be of any size.
+const ENTRIES: usize = 5_000;
+
+/// What a sandbox has of the machine, or an image in its place.
+const SYSTEM: [&str; 8] = [
+    "/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/dev", "/proc",
+];
+
+/// A line about the first such link, and how to show what it leads to.
+pub fn doubt(spec: &JobSpec) -> Option<String> {
+    let (link, target, meant) = spec.volumes.iter().find_map(|volume| first(spec, volume))?;
+    let real = link.canonicalize().ok()?;
+    // Its neighbours are most likely linked to as well.
+    let (from, at) = match (real.parent(), meant.parent()) {
+        (Some(from), Some(at))
+            if real.file_name() == meant.file_name()
+                && real.is_file()
+                && at.parent().is_some()
+                && at != Path::new(TASK_DIR) =>
+        {
+            (from, at)
+        }
+        _ => (&*real, &*meant),
+    };
+    Some(format!(
+        "{} is a link to {}, which tasks do not see: add --volume {}",
+        link.display(),
+        target.display(),
+        quoted(&format!("{}:{}:ro", from.display(), at.display()))
+    ))
+}
+
+/// The link, what it says, and where that is for a task. Hidden folders, such as `.venv`, hold no data.
+fn first(spec: &JobSpec, volume: &VolumeSpec) -> Option<(PathBuf, PathBuf, PathBuf)> {
+    let mut folders = VecDeque::from([(PathBuf::from(&volume.path), PathBuf::from(&volume.at))]);
+    let mut left = ENTRIES;
+    while let Some((folder, at)) = folders.pop_front() {
+        for entry in folder.read_dir().into_iter().flatten().flatten() {
+            left = left.checked_sub(1)?;
+            let (path, name) = (entry.path(), entry.file_name());
+            let Ok(kind) = entry.file_type() else {
+                continue;
+            };
+            if kind.is_dir() && !name.as_encoded_bytes().starts_with(b".") {
+                folders.push_back((path, at.join(name)));
+            } else if kind.is_symlink()
+                && let Ok(target) = path.read_link()
+            {
+                let meant = without_dots(&at.join(&target));
+                if !is_seen(spec, &meant) && path.exists() {
+                    return Some((path, target, meant));
+                }
+            }
+        }
+    }
+    None
+}
+
+fn is_seen(spec: &JobSpec, path: &Path) -> bool {
+    // One in the working directory is at its own path too.
+    let shows = |volume: &VolumeSpec| {
+        path.starts_with(&volume.at)
+            || Path::new(&volume.at).starts_with(TASK_DIR) && path.starts_with(&volume.path)
+    };
+    let mut sent = spec.files.iter();
+    SYSTEM.iter().any(|top| path.starts_with(top))
+        || spec.volumes.iter().any(shows)
+        || sent.any(|file| Path::new(TASK_DIR).join(&file.path).starts_with(path))
+}
+
+fn without_dots(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
+        }
+    }
+    plain
+}

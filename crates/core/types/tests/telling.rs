@@ -9,6 +9,10 @@ use recorded::RECORDED;
 /// What a program printed, and the line that tells.
 const PRINTED: &[(&str, &str)] = &[
     (
+        "no input\na.c: In function 'main':\na.c:1:16: warning: unused variable 'x'\n    1 | int x;\n",
+        "no input",
+    ),
+    (
         "Traceback (most recent call last):\n  File \"/work/a.py\", line 6, in <module>\n    open('x')\nFileNotFoundError: [Errno 2] No such file: 'x'\n",
         "FileNotFoundError: [Errno 2] No such file: 'x'",
     ),

@@ -187,6 +187,9 @@ pub(crate) fn task(
     } else {
         command.env
     };
+    // Without it `rm -r $TMPDIR/*` would reach the volumes. A plain process gets a folder of its own from the runtime.
+    let temporary = (isolation == Isolation::Sandboxed).then(|| ("TMPDIR".into(), "/tmp".into()));
+    let image_env = merged(Vec::from_iter(temporary), image_env);
     let mut inline: Vec<InlineFile> = command
         .inline_files
         .into_iter()

@@ -1,6 +1,7 @@
 //! What a job expects of `xargs`, Slurm, HyperQueue or W&B and does not get here. It would complete with a wrong result, so this is said first.
 
 mod bash;
+mod commands;
 mod sweep;
 
 use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
@@ -33,6 +34,7 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     }
     all.extend(of_first_line(spec));
     all.extend(bash::doubt(spec));
+    all.extend(commands::doubt(spec));
     all
 }
 
@@ -71,13 +73,31 @@ fn of_first_line(spec: &JobSpec) -> Option<String> {
     ))
 }
 
+/// A line for the shell without what stands in quotes.
+fn unquoted(line: &str) -> String {
+    let (mut bare, mut open) = (String::new(), None);
+    for c in line.chars() {
+        match open {
+            Some(quote) if c == quote => open = None,
+            Some(_) => {}
+            None if c == '\'' || c == '"' => open = Some(c),
+            None => bare.push(c),
+        }
+    }
+    bare
+}
+
+/// Whether a text for the shell asks for the value of this variable.
+fn expands(text: &str, name: &str) -> bool {
+    let is_whole = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+    let is_used = |open: &str| text.split(&format!("{open}{name}")).skip(1).any(is_whole);
+    is_used("${") || is_used("$")
+}
+
 /// How `parallel` and the shell write a part of an item. Nothing is put in for these.
 fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
-    let of_shell = ["item", "index"].into_iter().find(|name| {
-        let is_whole = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-        let is_used = |open: &str| line.split(&format!("{open}{name}")).skip(1).any(is_whole);
-        (is_used("${") || is_used("$")) && !is_set(name)
-    });
+    let mut own = ["item", "index"].into_iter();
+    let of_shell = own.find(|name| expands(line, name) && !is_set(name));
     if let Some(name) = of_shell {
         return Some(format!(
             "${name} and ${{{name}}} are the shell's, and empty: write {{{name}}}, or begin with {name}={{{name}}};"
@@ -149,6 +169,18 @@ fn of_work(submission: &Submission) -> Vec<String> {
     let mut doubts: Vec<String> = unset
         .map(|(name, ours)| format!("{name} is not set here; {ours}"))
         .collect();
+    // A plain process without a server has them of its caller.
+    let is_sandboxed = spec.isolation == IsolationSpec::Sandbox;
+    for name in ["USER", "LOGNAME"].into_iter().filter(|_| is_sandboxed) {
+        let is_used = std::iter::once(&*line)
+            .chain(scripts.iter().map(|text| &**text))
+            .any(|text| expands(text, name));
+        if is_used && !uses(&format!("{name}=")) && !spec.env.contains_key(name) {
+            doubts.push(format!(
+                "${name} is empty in a sandbox; --env {name} gives it yours"
+            ));
+        }
+    }
     if matches!(spec.work, Work::Map { .. }) && !line.contains("{item}") && !uses("PRISM_MAP_ITEM")
     {
         doubts.push("the command does not use the lines of the list, and they are not added to it: write {item} where one belongs".to_owned());

@@ -150,3 +150,33 @@ fn tasks_have_process_numbers_of_their_own() {
     let numbers = std::collections::BTreeSet::from_iter(printed.stdout.lines());
     assert!(numbers.len() >= 20, "{numbers:?}");
 }
+
+#[test]
+fn a_list_of_commands_within_a_longer_line_is_told_how_to_run() {
+    let place = Place::new();
+    place.write("list", "echo \"a  b\" | tr a c\n");
+    let said = place.ctl(&["run", "--map", "list", "--", "cd /tmp && {item}"]);
+    assert!(said.stderr.contains("eval \"{item}\""), "{}", said.stderr);
+    let line = "cd /tmp && eval \"{item}\"";
+    let said = place.ctl(&["run", "--map", "list", "--", line]).expect(0);
+    assert!(!said.stderr.contains("is words"), "{}", said.stderr);
+    let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
+    assert_eq!(printed, "c  b\n");
+}
+
+#[test]
+fn a_task_has_a_folder_for_temporary_files_and_is_told_that_it_has_no_user() {
+    let line = "test -d \"$TMPDIR\" && echo \"[$USER]\"";
+    let ran = Place::new().ctl(&["run", "--", line]).expect(0);
+    assert_eq!(ran.stdout, "[]\n");
+    assert!(ran.stderr.contains("--env USER"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_output_of_all_tasks_says_that_some_failed() {
+    let place = Place::new();
+    place.ctl(&["run", "--array", "2", "--", "echo part; exit {index}"]);
+    let all = place.ctl(&["job", "logs", "command", "--all"]).expect(0);
+    assert_eq!(all.stdout, "part\npart\n");
+    assert!(all.stderr.contains("1 task failed"), "{}", all.stderr);
+}

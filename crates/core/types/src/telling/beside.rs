@@ -140,11 +140,13 @@ fn is_farewell(line: &str) -> bool {
         || bare && FAREWELL.iter().any(|begin| line.starts_with(begin))
 }
 
-/// Such as pytest's `=== 1 failed in 0.03s ===`.
+/// Such as pytest's `=== 1 failed in 0.03s ===`, and a compiler's `a.c: In function 'main':`.
 fn is_heading(line: &str) -> bool {
-    ["===", "---", "!!!"]
+    let is_ruled = ["===", "---", "!!!"]
         .iter()
-        .any(|rule| line.starts_with(rule))
+        .any(|rule| line.starts_with(rule));
+    let is_place = line.ends_with(':') && (line.contains(": In ") || line.contains(": At "));
+    is_ruled || is_place || line.starts_with("In file included from ")
 }
 
 /// What `set -x` writes: `+ rm -r /tmp/x`.

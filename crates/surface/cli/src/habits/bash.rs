@@ -40,15 +40,7 @@ fn for_sh(command: &[String]) -> Option<&str> {
 fn of_line(line: &str) -> Option<String> {
     // What is in quotes or a here-document is somebody else's to read.
     let line = line.split("<<").next()?;
-    let (mut bare, mut open) = (String::new(), None);
-    for c in line.chars() {
-        match open {
-            Some(quote) if c == quote => open = None,
-            Some(_) => {}
-            None if c == '\'' || c == '"' => open = Some(c),
-            None => bare.push(c),
-        }
-    }
+    let bare = super::unquoted(line);
     let is_range = |inner: &&str| {
         let is_end = |end: &str| !end.is_empty() && end.chars().all(|c| c.is_ascii_alphanumeric());
         inner.contains("..") && inner.split("..").all(is_end)

@@ -175,6 +175,7 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     if !args.follow && !job.status.is_final() {
         out.note("the job is not over; --follow waits for the rest");
     }
+    note_failed(server, &reader.id, out).await;
     if missing > 0 {
         out.note(&format!("without {}", human::plural(missing, "task")));
     }
@@ -182,6 +183,17 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
         true => Exit::Partial,
         false => Exit::Ok,
     })
+}
+
+/// What a task printed before it failed looks like all of it.
+async fn note_failed(server: &Server, id: &str, out: &Out) {
+    let job = server.client().jobs().get(id).await;
+    if let Ok(failed @ 1..) = job.map(|job| job.counts.failed) {
+        let tasks = human::plural(failed, "task");
+        out.note(&format!(
+            "{tasks} failed, and may not have printed all: prismctl job results {id}"
+        ));
+    }
 }
 
 /// Says so at its place, of the first ones.

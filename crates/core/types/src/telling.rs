@@ -29,11 +29,18 @@ pub fn telling_words(text: &str) -> String {
     let after = tools::without_ignored(&said[at + 1..]);
     let (before, mut after) = (&said[..at], &after[..]);
     let mut words = told.to_owned();
-    if !tools::ends_traceback(before) {
-        return words;
-    }
-    if let Some((next, rest)) = after.split_first().filter(|_| told.ends_with(':')) {
+    let is_traced = tools::ends_traceback(before);
+    let goes_on = |next: &str| told.ends_with(':') && (is_traced || tools::is_indented(next));
+    if let Some((next, rest)) = after.split_first().filter(|(next, _)| goes_on(next)) {
+        // R has a long call before the colon, and the message matters more.
+        let call = told
+            .split_once('(')
+            .filter(|_| told.starts_with("Error in "));
+        let told = call.map_or(told.to_owned(), |(call, _)| format!("{call}(…):"));
         (words, after) = (format!("{told} {}", next.trim_start()), rest);
+    }
+    if !is_traced {
+        return words;
     }
     let is_own = |line: &&&str| !beside::is_beside(line) && !tools::is_of_another(line);
     match after.iter().rfind(is_own) {

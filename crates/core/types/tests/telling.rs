@@ -195,3 +195,11 @@ fn what_is_said_last_after_a_traceback_is_told_too() {
         assert_eq!(telling_words(&format!("{way}{end}")), told);
     }
 }
+
+#[test]
+fn an_error_that_goes_on_in_the_next_line_is_told_whole() {
+    let of_r = "Error in read.table(file = file, header = header,  : \n  no lines available in input\nExecution halted\n";
+    let told = "Error in read.table(…): no lines available in input";
+    assert_eq!(telling_words(of_r), told);
+    assert_eq!(telling_words("missing:\n  a.csv\n"), "missing: a.csv");
+}

@@ -2,6 +2,7 @@
 
 mod bash;
 mod commands;
+mod own_names;
 mod sweep;
 
 use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
@@ -33,7 +34,8 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
         all.extend(crate::links::doubt(spec));
     }
     all.extend(of_first_line(spec));
-    all.extend(bash::doubt(spec));
+    all.extend(bash::doubt(submission));
+    all.extend(own_names::doubt(spec));
     all.extend(commands::doubt(spec));
     all
 }
@@ -75,11 +77,17 @@ fn of_first_line(spec: &JobSpec) -> Option<String> {
 
 /// A line for the shell without what stands in quotes.
 fn unquoted(line: &str) -> String {
+    outside(line, &['\'', '"'])
+}
+
+/// The same for these quotes only.
+fn outside(line: &str, quotes: &[char]) -> String {
     let (mut bare, mut open) = (String::new(), None);
     for c in line.chars() {
         match open {
             Some(quote) if c == quote => open = None,
-            Some(_) => {}
+            Some(quote) if quotes.contains(&quote) => {}
+            Some(_) => bare.push(c),
             None if c == '\'' || c == '"' => open = Some(c),
             None => bare.push(c),
         }

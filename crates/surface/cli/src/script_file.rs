@@ -48,10 +48,10 @@ impl Script {
         if !std::fs::metadata(path).ok()?.is_file() {
             return None;
         }
-        let ending = path.extension().and_then(|e| e.to_str());
-        if ending.is_some_and(|e| JOBS.contains(&e)) {
+        if has_job_ending(path) {
             return None;
         }
+        let ending = path.extension().and_then(|e| e.to_str());
         let mut head = Vec::new();
         File::open(path)
             .and_then(|file| file.take(HEAD).read_to_end(&mut head))
@@ -115,6 +115,12 @@ impl Script {
         }
         Ok(submission)
     }
+}
+
+/// Whether its name is that of a job file.
+pub fn has_job_ending(path: &Path) -> bool {
+    let ending = path.extension().and_then(|e| e.to_str());
+    ending.is_some_and(|e| JOBS.contains(&e))
 }
 
 /// A name for a job from that of a file.

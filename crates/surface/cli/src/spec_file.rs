@@ -10,8 +10,12 @@ use prism_spec::{Document, Submission, Wanted, limits, parse_file};
 use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
+use crate::output::text::quoted;
 use crate::sent_folder::SentFolder;
-use crate::volumes;
+use crate::{script_file, volumes};
+
+/// What messages call `-`.
+const STDIN: &str = "standard input";
 
 /// Reads a file; `-` is standard input, whose files are taken from the working directory.
 ///
@@ -21,7 +25,7 @@ pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
     if path.as_os_str() == "-" {
         let bytes = at_most(std::io::stdin().lock(), limits::DOCUMENT_MAX as u64)
             .map_err(|e| Failure::file(format!("cannot read standard input: {e}")))?;
-        return Ok((parse("standard input", &bytes)?, PathBuf::from(".")));
+        return Ok((parse(STDIN, &bytes)?, PathBuf::from(".")));
     }
     let shown = path.display();
     // What a shell writes for `<(…)`.
@@ -99,7 +103,30 @@ enum Unresolved {
 }
 
 fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
-    parse_file(name, bytes).map_err(|e| Failure::invalid(e.to_string()))
+    parse_file(name, bytes)
+        .map_err(|e| Failure::invalid(e.to_string()).or_next(of_shell(name, bytes)))
+}
+
+/// What to do with a text that is no job file at all: it is commands, most likely.
+fn of_shell(name: &str, bytes: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(bytes);
+    let is_named = |noun: &&str| {
+        let after = text.split(noun).skip(1);
+        let mut after = after.map(|rest| rest.trim_start_matches(['"', '\'', ' ']));
+        after.any(|rest| rest.starts_with([':', '=']))
+    };
+    let is_spec = ["job", "sweep", "sandbox", "command"].iter().any(is_named)
+        || script_file::has_job_ending(Path::new(name))
+        || text.trim().is_empty()
+        || text.contains('\0');
+    let file = if name == STDIN {
+        "-".into()
+    } else {
+        quoted(name)
+    };
+    (!is_spec).then(|| {
+        format!("a script runs from a file that begins with #!/bin/bash; for a task a line: --map {file} -- '{{item}}'")
+    })
 }
 
 /// `follows` takes links to wherever they lead: who typed their names means that. A job file may be somebody else's.

@@ -180,3 +180,38 @@ fn the_output_of_all_tasks_says_that_some_failed() {
     assert_eq!(all.stdout, "part\npart\n");
     assert!(all.stderr.contains("1 task failed"), "{}", all.stderr);
 }
+
+#[test]
+fn a_programs_own_index_is_said_to_be_filled_in() {
+    let place = Place::new();
+    let code = "for index in 'ab': print(f'{index}')";
+    let said = place.ctl(&["run", "--", "python3", "-c", code]).stderr;
+    assert!(said.contains("write {{index}}"), "{said}");
+    let code = code.replace("{index}", "{{index}}");
+    let ran = place.ctl(&["run", "--", "python3", "-c", &code]).expect(0);
+    assert_eq!(ran.stdout, "a\nb\n");
+    assert!(!ran.stderr.contains("filled in"), "{}", ran.stderr);
+}
+
+#[test]
+fn commands_in_place_of_a_job_file_are_told_how_to_run() {
+    let place = Place::new();
+    place.write("lines", "echo {1..2}\n");
+    let said = place.ctl(&["run", "lines"]).expect(2).stderr;
+    assert!(said.contains("--map lines -- '{item}'"), "{said}");
+    place.write("lines.sh", "echo {1..2}\n");
+    let said = place.ctl(&["run", "lines.sh"]).expect(0).stderr;
+    assert!(said.contains("make #!/bin/bash its first line"), "{said}");
+}
+
+#[test]
+fn a_job_that_has_not_begun_says_why() {
+    let server = Server::start();
+    let submit = |line: &str| server.ctl(&Vec::from_iter(line.split(' '))).expect(0);
+    submit("job submit --name first -- sleep 100");
+    submit("job submit --name second -- true");
+    submit("job submit --name last --after first,second -- true");
+    let said = server.ctl(&["job", "get", "last"]).expect(0);
+    let said = said.stdout + &said.stderr;
+    assert!(said.contains("first"), "{said}");
+}

@@ -243,7 +243,9 @@ fn failure_event(
 fn describe(record: &ResultRecord, why: Reason) -> String {
     let report = &record.report;
     let what = match (why, report.exit) {
-        (Reason::ExitCode, ExitStatus::Code(n)) => format!("exit code {n}"),
+        (Reason::ExitCode, ExitStatus::Code(n)) => {
+            format!("exit code {}", prism_types::exit_text(n))
+        }
         (Reason::Signal, ExitStatus::Signal(n)) => {
             format!("ended by {}", prism_types::signal_text(n))
         }

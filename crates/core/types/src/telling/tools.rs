@@ -45,7 +45,7 @@ fn after<'a>(lines: Lines<'a, '_>, is: impl Fn(&str) -> bool) -> Option<&'a str>
     lines.get(at + 1).copied()
 }
 
-fn is_indented(line: &str) -> bool {
+pub(super) fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 

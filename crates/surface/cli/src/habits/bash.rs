@@ -1,6 +1,8 @@
-//! What bash alone knows, in a line that `sh` reads. On Debian and Ubuntu that is dash, which takes these for something else and goes on.
+//! What bash alone knows, in a line or script that `sh` reads. On Debian and Ubuntu that is dash, which takes these for something else and goes on.
 
-use prism_spec::{JobSpec, Work};
+use prism_spec::{Submission, Work};
+
+use super::{expands, outside, unquoted};
 
 /// How each is written, and what `sh` makes of it.
 const ONLY_BASH: &[(&str, &str)] = &[
@@ -9,47 +11,110 @@ const ONLY_BASH: &[(&str, &str)] = &[
         "runs the command in the background: write > FILE 2>&1",
     ),
     ("[[ ", "is not found, which counts as false: write [ … ]"),
-    ("$RANDOM", "is empty"),
+    ("echo -e ", "prints the -e: write printf"),
+    ("source ", "is not found: write . ./FILE"),
 ];
 
+/// Variables that are bash's own.
+const VARIABLES: [&str; 4] = ["RANDOM", "SECONDS", "HOSTNAME", "BASH_SOURCE"];
+
 /// A line about the first.
-pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
-    let found = match &spec.work {
-        Work::Map { command, lines } if for_sh(command)?.trim() == "{item}" => {
+pub(super) fn doubt(submission: &Submission) -> Option<String> {
+    let spec = &submission.spec;
+    let of_text = |text: &str| of_text(text, |name| spec.env.contains_key(name));
+    let of_line = |line: &str| {
+        Some(format!(
+            "a command is read by sh, where {}; for bash, write -- bash -c '…', or #!/bin/bash as the first line of `command`",
+            of_text(line)?
+        ))
+    };
+    let of_command = |command: &[String]| match command {
+        [shell, option, line, ..] if shell == "sh" && option == "-c" => of_line(line),
+        [shell, path, ..] if shell == "sh" => {
+            let file = spec.files.iter().find(|file| file.path == *path)?;
+            let script = String::from_utf8_lossy(submission.blobs.get(&file.sha256)?);
+            Some(format!(
+                "{path} is read by sh, where {}; for bash, make #!/bin/bash its first line",
+                of_text(&script).filter(|_| !script.starts_with("#!"))?
+            ))
+        }
+        _ => None,
+    };
+    match &spec.work {
+        Work::Map { command, lines } if matches!(&command[..], [shell, _, line] if shell == "sh" && line.trim() == "{item}") => {
             lines.iter().find_map(of_line)
         }
-        Work::Array { command, .. } | Work::Map { command, .. } => of_line(for_sh(command)?),
-        Work::List { tasks } => tasks.iter().find_map(|t| of_line(for_sh(&t.command)?)),
-        Work::Sweep(sweep) => {
-            let mut runners = sweep.runners.iter();
-            runners.find_map(|runner| of_line(for_sh(&runner.command)?))
-        }
-    }?;
-    Some(format!(
-        "a command is read by sh, where {found}; for bash, write -- bash -c '…', or #!/bin/bash as the first line of `command`"
-    ))
-}
-
-fn for_sh(command: &[String]) -> Option<&str> {
-    match command {
-        [shell, option, line, ..] if shell == "sh" && option == "-c" => Some(line),
-        _ => None,
+        Work::Array { command, .. } | Work::Map { command, .. } => of_command(command),
+        Work::List { tasks } => tasks.iter().find_map(|task| of_command(&task.command)),
+        Work::Sweep(sweep) => sweep.runners.iter().find_map(|r| of_command(&r.command)),
     }
 }
 
-fn of_line(line: &str) -> Option<String> {
-    // What is in quotes or a here-document is somebody else's to read.
-    let line = line.split("<<").next()?;
-    let bare = super::unquoted(line);
-    let is_range = |inner: &&str| {
-        let is_end = |end: &str| !end.is_empty() && end.chars().all(|c| c.is_ascii_alphanumeric());
-        inner.contains("..") && inner.split("..").all(is_end)
+fn of_text(text: &str, is_given: impl Fn(&str) -> bool) -> Option<String> {
+    // What is in comments, quotes or a here-document is somebody else's to read.
+    let lines = text.split("<<").next()?.lines();
+    let text = Vec::from_iter(lines.filter(|line| !line.trim_start().starts_with('#'))).join("\n");
+    let (bare, expanded) = (unquoted(&text), outside(&text, &['\'']).replace("\\$", ""));
+    let commands = || bare.split([';', '&', '|', '(', '\n']).map(without_keywords);
+    let has = |word: &str| match word.starts_with(char::is_alphabetic) {
+        true => commands().any(|command| command.starts_with(word)),
+        false => bare.contains(word),
     };
+    if let Some((word, what)) = ONLY_BASH.iter().find(|(word, _)| has(word)) {
+        return Some(format!("{} {what}", word.trim()));
+    }
+    if commands().any(|command| command.starts_with("[ ") && command.contains(" == ")) {
+        return Some("[ … == … ] is an error, which counts as false: write =".to_owned());
+    }
+    let is_set = |name: &str| is_given(name) || text.contains(&format!("{name}="));
+    let mut variables = VARIABLES.into_iter();
+    if let Some(name) = variables.find(|name| expands(&expanded, name) && !is_set(name)) {
+        return Some(format!("${name} is empty"));
+    }
     let braces = bare.split('{').skip(1);
     let mut braces = braces.filter_map(|rest| Some(rest.split_once('}')?.0));
-    let known = ONLY_BASH.iter().find(|(word, _)| bare.contains(word));
-    match known {
-        Some((word, what)) => Some(format!("{} {what}", word.trim())),
-        None => Some(format!("{{{}}} stays as it is", braces.find(is_range)?)),
+    let several = braces.find(|inner| is_range(inner) || is_list(inner))?;
+    Some(format!("{{{several}}} stays as it is"))
+}
+
+fn without_keywords(command: &str) -> &str {
+    let command = command.trim_start();
+    let mut keywords = ["if ", "elif ", "while ", "then ", "else ", "do "].into_iter();
+    let rest = keywords.find_map(|word| command.strip_prefix(word));
+    rest.unwrap_or(command).trim_start()
+}
+
+/// `1..3`.
+fn is_range(inner: &str) -> bool {
+    let is_end = |end: &str| !end.is_empty() && end.chars().all(|c| c.is_ascii_alphanumeric());
+    inner.contains("..") && inner.split("..").all(is_end)
+}
+
+/// `logs,plots`, and `,.bak`.
+fn is_list(inner: &str) -> bool {
+    let is_of_names = |c: char| c.is_alphanumeric() || ",._-/*".contains(c);
+    inner.contains(',') && inner.contains(char::is_alphanumeric) && inner.chars().all(is_of_names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::of_text;
+
+    #[test]
+    fn words_of_bash_are_found_where_sh_reads_them() {
+        for (text, found) in [
+            ("mkdir -p o/{logs,plots}", Some("{logs,plots}")),
+            ("echo \"seed=$RANDOM\"", Some("$RANDOM")),
+            ("# it's time\nfor a in b; do echo -e a; done", Some("echo")),
+            ("if [ a == a ]; then :; fi", Some("[")),
+            ("cd a && source env.sh", Some("source")),
+            ("bash -c 'echo $RANDOM {1..3}'; cp --source a b", None),
+            ("echo {\"a\":1,\"b\":2} \\$RANDOM; expr a == a", None),
+            ("HOSTNAME=a; echo $HOSTNAME\n# source a", None),
+        ] {
+            let said = of_text(text, |_| false);
+            let first = said.as_ref().and_then(|said| said.split(' ').next());
+            assert_eq!(first, found, "{text}");
+        }
     }
 }

@@ -197,6 +197,7 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Get { job } => {
             let answer = server.ask(Ask::new(Op::JobGet).at(job)).await?;
             one(&answer, out)?;
+            note_waiting(&typed(&answer)?, server, out).await;
         }
         JobCommand::Wait(args) => return wait::all(&args, Some(server), out).await,
         JobCommand::Results(args) => return results::run(&args, server, out).await,
@@ -207,6 +208,17 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Resume { job } => act(Ask::new(Op::JobResume).at(job), server, out).await?,
     }
     Ok(Exit::Ok)
+}
+
+/// Says why a job has not begun.
+async fn note_waiting(job: &JobView, server: &Server, out: &Out) {
+    if job.status == JobState::Queued
+        && job.message.is_none()
+        && let Ok(answer) = server.explain(&job.id.to_string()).await
+        && let Ok(explained) = typed::<prism_api::ExplainView>(&answer)
+    {
+        out.note(&explained.summary);
+    }
 }
 
 /// The id of a job: another one may get its name while a command goes on.

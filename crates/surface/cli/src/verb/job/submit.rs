@@ -40,7 +40,7 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
     /// Begin after this job, or all of this group, completed; `any:JOB`: however it ended; may be repeated
-    #[arg(long, value_name = "JOB")]
+    #[arg(long, value_delimiter = ',', value_name = "JOB")]
     after: Vec<String>,
     /// Higher goes first, from -100 to 100
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-100..=100))]

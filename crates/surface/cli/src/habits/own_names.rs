@@ -1,0 +1,59 @@
+//! Programs within a command that have an `index` or `item` of their own, and write it in braces, as Python's `f"part_{index}"` does.
+//! The task's is put in there.
+
+use prism_spec::{JobSpec, Work, placeholders};
+
+/// A line about the first such name.
+pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
+    let (command, names) = match &spec.work {
+        Work::Array { command, .. } => (command, &["index"][..]),
+        Work::Map { command, .. } => (command, &["index", "item"][..]),
+        Work::List { .. } | Work::Sweep(_) => return None,
+    };
+    let is_both = |name: &&&str| {
+        command.iter().any(|text| {
+            placeholders(text).any(|found| found == **name)
+                && text.split(['\n', ';']).any(|line| defines(line, name))
+        })
+    };
+    let name = names.iter().find(is_both)?;
+    Some(format!(
+        "{{{name}}} is filled in before the command runs, whatever the program means by {name}: for the program's own, write {{{{{name}}}}}"
+    ))
+}
+
+/// Whether a line gives the name another value than the task's: in a loop, as a parameter, or by ` = `.
+fn defines(line: &str, name: &str) -> bool {
+    let has = |text: &str| {
+        let mut words = text.split(|c: char| !c.is_alphanumeric() && !"_{".contains(c));
+        words.any(|word| word == name)
+    };
+    let is_between = |(open, close): (&str, &str)| {
+        let mut parts = line.split(open).skip(1);
+        parts.any(|rest| rest.split_once(close).is_some_and(|(names, _)| has(names)))
+    };
+    let is_assigned = line.split_once(" = ").is_some_and(|(left, right)| {
+        left.split(',').any(|word| word.trim() == name) && !right.contains(&format!("{{{name}}}"))
+    });
+    let around = [("for ", " in "), ("def ", "):"), ("lambda ", ":")];
+    is_assigned || around.into_iter().any(is_between)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::defines;
+
+    #[test]
+    fn a_name_is_the_programs_where_it_gives_it_a_value() {
+        for (line, is_own) in [
+            ("for index, name in enumerate(names):", true),
+            ("def save(part, index):", true),
+            ("  index = len(rows)", true),
+            ("index = int({index})", false),
+            ("table.to_csv(f'{index}.csv', index=False)", false),
+            ("for row in table.index:", false),
+        ] {
+            assert_eq!(defines(line, "index"), is_own, "{line}");
+        }
+    }
+}

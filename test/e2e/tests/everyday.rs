@@ -1,5 +1,7 @@
 //! Promise: what people hand over comes back as if they had run it by hand, once, and a failure says why at the first place they look.
 
+#[path = "everyday/ahead.rs"]
+mod ahead;
 #[path = "everyday/input.rs"]
 mod input;
 #[path = "everyday/limits.rs"]

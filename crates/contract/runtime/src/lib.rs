@@ -187,6 +187,11 @@ pub enum RunEvent {
     },
     /// The runtime's own process died and was replaced; everything it ran is gone or being killed. `Exited` with cause `lost` follows for each.
     Restarted,
+    /// It waited for a lane of its job, and none came free for a while. It has not begun and is forgotten: it may be launched anywhere.
+    Returned {
+        /// Which.
+        id: RunId,
+    },
 }
 
 /// A run as the runtime sees it now.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use prism_spec::IsolationSpec;
 use prism_state::{Job, Node, SandboxRecord, State};
-use prism_types::{LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, SandboxState, TaskState};
+use prism_types::{
+    JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, SandboxState, TaskState,
+};
 
 use crate::holders::{Asks, Part, holders};
 use crate::pool::{Need, closed};
@@ -54,7 +56,15 @@ pub fn explain_job(
         namespace: &spec.namespace,
         job: Some(job.id()),
     };
-    let nodes = verdicts(state, views, config, &Need::of(job), asks);
+    let mut nodes = verdicts(state, views, config, &Need::of(job), asks);
+    if state.is_queued(job) {
+        name_claims(
+            state,
+            &crate::round(state, views, config).1,
+            job,
+            &mut nodes,
+        );
+    }
     let mut sentence = job_sentence(state, job, &nodes);
     if spec.single_instance && !job.record().state.is_final() {
         sentence.push_str("; ");
@@ -96,6 +106,37 @@ pub fn explain_sandbox(
         false => format!("{sentence}: {}", sandbox.message),
     };
     Explanation { sentence, nodes }
+}
+
+/// Says of each node whom the planner keeps its room for.
+fn name_claims(
+    state: &State,
+    claims: &BTreeMap<NodeId, JobId>,
+    job: &Job,
+    nodes: &mut [NodeVerdict],
+) {
+    for node in nodes {
+        let Some(claimant) = claims.get(&node.node).and_then(|id| state.job(*id)) else {
+            continue;
+        };
+        let whom = match claimant.spec() {
+            _ if claimant.id() == job.id() => "this job".to_owned(),
+            spec if spec.namespace == job.spec().namespace => format!("job {}", spec.name),
+            _ => "another job".to_owned(),
+        };
+        match &mut node.verdict {
+            Verdict::Dropped(why) => {
+                why.push_str(&format!(" (what comes free is kept for {whom})"))
+            }
+            Verdict::Fits(_) if claimant.id() == job.id() => {}
+            fits @ Verdict::Fits(_) => {
+                let needs = amount(claimant.each());
+                *fits = Verdict::Dropped(format!(
+                    "keeps its room for {whom}, which waits for {needs}"
+                ));
+            }
+        }
+    }
 }
 
 /// The bound within which no two runs of a task of a single-instance job live.

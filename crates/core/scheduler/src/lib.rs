@@ -6,12 +6,14 @@
 
 #![forbid(unsafe_code)]
 
+mod claims;
 mod config;
 mod explain;
 mod holders;
 mod pool;
 mod queue;
 mod quota;
+mod recalls;
 mod sandboxes;
 mod score;
 mod share;
@@ -20,7 +22,7 @@ mod tasks;
 use std::collections::BTreeMap;
 
 use prism_state::{Plan, State};
-use prism_types::NodeId;
+use prism_types::{JobId, NodeId};
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
 pub use explain::{Explanation, NodeVerdict, Verdict, explain_job, explain_sandbox};
@@ -47,13 +49,24 @@ pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
 ///
 /// Costs the number of nodes once, and then what it places; a task's cost does not grow with nodes or with the job.
 pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Plan {
+    round(state, views, config).0
+}
+
+/// A plan, and who has a claim to which node in it.
+fn round(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+) -> (Plan, BTreeMap<NodeId, JobId>) {
     let mut pool = pool::Pool::new(state, views, config);
     let quotas = quota::Quotas::new(state);
     let sandboxes = sandboxes::plan(state, &mut pool, &quotas, config);
     let (placements, recalls) = tasks::plan(state, &mut pool, &quotas, config);
-    Plan {
+    let claim = |slot: &pool::Slot<'_>| Some((slot.node.record().id, slot.claimed?));
+    let plan = Plan {
         placements,
         sandboxes,
         recalls,
-    }
+    };
+    (plan, pool.slots.iter().filter_map(claim).collect())
 }

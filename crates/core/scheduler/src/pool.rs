@@ -81,6 +81,9 @@ impl<'a> Need<'a> {
 
 pub(crate) struct Pool<'a> {
     pub slots: Vec<Slot<'a>>,
+    /// Most tasks that the round places.
+    pub tasks_max: u32,
+    views: &'a BTreeMap<NodeId, NodeView>,
     by_no: BTreeMap<NodeNo, usize>,
     /// Slots by free processor time at the start of the round, least first.
     by_cpu: Vec<(u32, usize)>,
@@ -114,7 +117,7 @@ pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<String> {
 }
 
 impl<'a> Pool<'a> {
-    pub fn new(state: &'a State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Self {
+    pub fn new(state: &'a State, views: &'a BTreeMap<NodeId, NodeView>, config: &Config) -> Self {
         let mut slots = Vec::with_capacity(views.len());
         let mut by_no = BTreeMap::new();
         for (id, view) in views {
@@ -138,12 +141,19 @@ impl<'a> Pool<'a> {
         by_cpu.sort_unstable();
         Self {
             slots,
+            tasks_max: config.tasks_max,
+            views,
             by_no,
             by_cpu,
             sample: config.sample.max(1),
             weights: config.weights,
             turn: 0,
         }
+    }
+
+    /// Whether a node hears what it is told, though it may take nothing new.
+    pub fn is_connected(&self, node: NodeId) -> bool {
+        self.views.contains_key(&node)
     }
 
     pub fn slot_of(&self, no: NodeNo) -> Option<usize> {

@@ -18,6 +18,10 @@ pub(crate) struct Share<'a> {
     again: bool,
     /// Ready tasks not yet given away.
     pub left: u32,
+    /// Tasks that wait on nodes, for which there is no lane yet.
+    stranded: u32,
+    /// Lanes that are kept free for such tasks until they are back.
+    pub kept: u32,
     /// Tasks it may run at once, this round's included.
     pub lanes: u32,
     /// Lanes (in all) and tasks by slot.
@@ -25,7 +29,7 @@ pub(crate) struct Share<'a> {
 }
 
 impl<'a> Share<'a> {
-    pub fn new(job: &'a Job, quotas: &'a Quotas<'a>) -> Self {
+    pub fn new(job: &'a Job, quotas: &'a Quotas<'a>, stranded: u32) -> Self {
         Self {
             job,
             quotas,
@@ -33,6 +37,8 @@ impl<'a> Share<'a> {
             aside: Vec::new(),
             again: false,
             left: job.ready_len(),
+            stranded,
+            kept: 0,
             lanes: job.lanes_total(),
             given: BTreeMap::new(),
         }
@@ -50,7 +56,8 @@ impl<'a> Share<'a> {
     pub fn wants(&self) -> u32 {
         let spec = self.job.spec();
         let all = spec.concurrency.unwrap_or(u32::MAX);
-        let most = all.saturating_sub(self.lanes).min(self.left);
+        let tasks = self.left.saturating_add(self.stranded);
+        let most = all.saturating_sub(self.lanes).min(tasks);
         self.quotas.lanes(&spec.namespace, self.resources(), most)
     }
 
@@ -68,21 +75,29 @@ impl<'a> Share<'a> {
         before.saturating_add(u32::try_from(given).unwrap_or(u32::MAX))
     }
 
-    /// Gives it `lanes` more lanes on a slot, with a task for each that has none yet.
-    pub fn widen(&mut self, pool: &mut Pool<'_>, slot: usize, lanes: u32) -> u32 {
+    /// Gives it `lanes` more lanes on a slot, with a task for each that has none yet. When the queue has run out, the room is kept for
+    /// tasks that wait elsewhere.
+    pub fn widen(&mut self, pool: &mut Pool<'_>, slot: usize, offered: u32) -> u32 {
         let now = self.lanes_on(pool, slot);
         let placed = self.placed_on(pool, slot);
-        let wanted = (now + lanes).saturating_sub(placed);
+        let wanted = (now + offered).saturating_sub(placed);
         let tasks = self.give(pool, slot, wanted);
         // A lane without a task is refused, so never ask for one.
-        let lanes = lanes.min((placed + tasks).saturating_sub(now));
+        let lanes = offered.min((placed + tasks).saturating_sub(now));
+        self.stranded = self.stranded.saturating_sub(lanes.saturating_sub(tasks));
+        let kept = match self.left {
+            0 => (offered - lanes).min(self.stranded),
+            _ => 0,
+        };
+        self.stranded -= kept;
+        self.kept += kept;
         let resources = *self.resources();
         let target = &mut pool.slots[slot];
-        target.free = target.free.minus(&resources, lanes);
+        target.free = target.free.minus(&resources, lanes + kept);
         target.lanes += lanes;
-        self.lanes += lanes;
+        self.lanes += lanes + kept;
         let namespace = &self.job.spec().namespace;
-        self.quotas.take(namespace, &resources, lanes);
+        self.quotas.take(namespace, &resources, lanes + kept);
         let entry = self.given.entry(slot).or_insert((now, Vec::new()));
         entry.0 = now + lanes;
         tasks

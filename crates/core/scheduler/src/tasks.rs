@@ -2,21 +2,19 @@
 //!
 //! A job's tasks run in lanes: room on a node that stays granted while the job has tasks there. A round first widens lanes
 //! up to each job's fair share, then gives the rest of the room to whoever wants it, then sends tasks ahead to wait on nodes
-//! that want them. Who cannot get its share because others hold the room has a claim to the nodes where it comes free: there
-//! nobody else gets more, and what waits there is called back, so that room comes free without stopping anything. It may claim
-//! room from jobs of lower priority, from jobs above their share, from those that have nothing left to begin, and, while it has
-//! none at all, from younger ones. All other nodes work on.
+//! that want them. Who cannot get its share has a claim (`claims`), and what waits in the wrong place is called back (`recalls`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_state::{Job, Placement, State};
-use prism_types::{JobId, NodeId, Resources};
+use prism_state::{Placement, State};
+use prism_types::{JobId, NodeId};
 
-use crate::Config;
+use crate::claims::{Part, claim};
 use crate::pool::{Pool, Slot};
 use crate::queue::Lines;
 use crate::quota::Quotas;
 use crate::share::Share;
+use crate::{Config, recalls};
 
 pub(crate) fn plan<'a>(
     state: &'a State,
@@ -32,21 +30,19 @@ pub(crate) fn plan<'a>(
         let Some(class) = lines.next_class(pool, quotas, &mut places) else {
             break;
         };
-        let mut class: Vec<Share<'a>> = class.into_iter().map(|j| Share::new(j, quotas)).collect();
+        let share = |job| Share::new(job, quotas, recalls::stranded(state, pool, job));
+        let mut class: Vec<Share<'a>> = class.into_iter().map(share).collect();
         plan_class(state, pool, quotas, &mut class, &mut left);
         for share in class {
-            recalls.extend(called_back(state, pool, share.job.id()));
-            recalls.extend(left_out(pool, &share));
+            recalls.extend(recalls::for_claims(state, pool, share.job.id()));
+            recalls.extend(recalls::left_out(pool, &share));
+            recalls.extend(recalls::for_room(state, pool, &share));
             placements.extend(share.into_placements(pool));
         }
     }
+    recalls.sort_unstable();
+    recalls.dedup();
     (placements, recalls)
-}
-
-/// What a job holds and what is fair.
-struct Part {
-    lanes: u32,
-    fair: u32,
 }
 
 /// Plans the jobs of one priority.
@@ -96,64 +92,6 @@ fn plan_class<'a>(
     }
 }
 
-/// Claims the nodes where room for so many lanes comes free, those first that have most of it already.
-fn claim<'a>(
-    state: &'a State,
-    pool: &mut Pool<'a>,
-    share: &Share<'a>,
-    parts: &BTreeMap<JobId, Part>,
-    mut lacks: u32,
-) {
-    let need = share.need();
-    let could = |(n, slot): (usize, &Slot<'a>), all: bool| {
-        let open = slot.claimed.is_none() && need.misfit(slot.node, Some(&slot.view)).is_none();
-        let room = open.then(|| reclaimable(state, slot, share, (parts, all)))?;
-        let lanes = need.resources.times_in(&room, u32::MAX);
-        (lanes > 0).then_some((std::cmp::Reverse(slot.free.cpu), n, lanes))
-    };
-    let slots = || pool.slots.iter().enumerate();
-    let mut found: Vec<_> = slots().filter_map(|slot| could(slot, false)).collect();
-    if found.is_empty() && share.lanes == 0 {
-        // It asks for more than what others have above their share leaves on any node: one node is emptied for it.
-        found = slots().filter_map(|slot| could(slot, true)).collect();
-    }
-    found.sort_unstable();
-    for (_, n, lanes) in found {
-        if lacks == 0 {
-            break;
-        }
-        pool.slots[n].claimed = Some(share.job.id());
-        lacks = lacks.saturating_sub(lanes);
-    }
-}
-
-/// Tasks of others that wait on the nodes that a job has claimed.
-fn called_back(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec<(JobId, NodeId)> {
-    let claimed = pool.slots.iter().filter(|s| s.claimed == Some(claimant));
-    let waits = |slot: &Slot<'_>, job: &Job, lanes: u32| {
-        job.id() != claimant && job.placed_on(slot.node.record().no) > lanes
-    };
-    let of = |slot: &Slot<'_>| {
-        let jobs = slot.node.lanes().iter();
-        let jobs = jobs.filter_map(|(id, lanes)| Some((state.job(*id)?, *lanes)));
-        let waiting = jobs.filter(|(job, lanes)| waits(slot, job, *lanes));
-        let node = slot.node.record().id;
-        waiting.map(|(job, _)| (job.id(), node)).collect::<Vec<_>>()
-    };
-    claimed.flat_map(of).collect()
-}
-
-/// Nodes where tasks of a job wait although it has come to be left out there.
-fn left_out(pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
-    let need = share.need();
-    let lanes = share.job.lanes().iter();
-    let slots = lanes.filter_map(|(no, lanes)| Some((&pool.slots[pool.slot_of(*no)?], *lanes)));
-    let waits = slots.filter(|(slot, lanes)| share.job.placed_on(slot.node.record().no) > *lanes);
-    let out = waits.filter(|(slot, _)| need.misfit(slot.node, Some(&slot.view)).is_some());
-    out.map(|(slot, _)| (share.job.id(), slot.node.record().id))
-        .collect()
-}
-
 /// How many lanes the jobs of a class hold on each node.
 fn held_by(pool: &Pool<'_>, class: &[Share<'_>]) -> Vec<u32> {
     let ids: BTreeSet<JobId> = class.iter().map(|s| s.job.id()).collect();
@@ -177,36 +115,6 @@ fn usable(pool: &Pool<'_>, share: &Share<'_>, held: &[u32]) -> u32 {
         }
     }
     taken.saturating_add(free.min(share.wants()))
-}
-
-/// The room of a node once those have given way there that have to, or `all` that are not more urgent.
-fn reclaimable(
-    state: &State,
-    slot: &Slot<'_>,
-    share: &Share<'_>,
-    (parts, all): (&BTreeMap<JobId, Part>, bool),
-) -> Resources {
-    let mut room = slot.free;
-    for (id, lanes) in slot.node.lanes() {
-        let Some(job) = state.job(*id).filter(|_| *id != share.job.id()) else {
-            continue;
-        };
-        let held = job.granted_on(slot.node.record().no);
-        let given = match parts.get(id) {
-            Some(_) if all => *lanes,
-            Some(_) if share.lanes == 0 && *id > share.job.id() => *lanes,
-            Some(part) => part.lanes.saturating_sub(part.fair).min(*lanes),
-            None if job.spec().priority < share.job.spec().priority => *lanes,
-            // It has nothing more to begin, and gives its room back as its tasks end.
-            None if job.ready_len() == 0 => *lanes,
-            None => 0,
-        };
-        room = match given == *lanes {
-            true => room.plus(&held, 1),
-            false => room.plus(&job.spec().resources, given),
-        };
-    }
-    room
 }
 
 /// Gives a job more lanes. What failed on a node goes to another if there is room.

@@ -316,7 +316,8 @@ fn who_waits_is_told_who_holds_a_node_and_of_other_namespaces_only_how_much() {
         "job {} holds 500m cpu and others 1500m cpu",
         w.job(other).spec().name
     );
-    assert!(told.ends_with(&held), "{told}");
+    let claim = "(what comes free is kept for this job)";
+    assert!(told.ends_with(&format!("{held} {claim}")), "{told}");
 }
 
 #[test]

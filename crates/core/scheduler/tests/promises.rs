@@ -6,6 +6,7 @@ mod common;
 mod rounds;
 
 use common::*;
+use prism_scheduler::{Config, explain_job};
 use prism_state::*;
 use prism_types::*;
 use proptest::prelude::*;
@@ -177,6 +178,79 @@ fn a_node_that_cannot_run_a_job_is_no_part_of_its_share() {
         end_one_per_lane(&mut w, 2, &success());
     }
     assert_eq!(lanes(&w, second), 1);
+}
+
+#[test]
+fn what_waits_behind_long_tasks_goes_to_a_node_that_has_run_out() {
+    let mut w = World::new(2, 2);
+    let v = views(2, 16);
+    let job = w.submit(1, array(100));
+    for _ in 0..60 {
+        round(&mut w, &v);
+        end_one_per_lane_on(&mut w, 1, &success());
+    }
+    assert_eq!(w.job(job).counts().of(TaskState::Completed), 96);
+    assert!(plan_is_empty(&w, &v));
+}
+
+#[test]
+fn what_waits_behind_long_tasks_comes_before_less_urgent_work() {
+    let mut w = World::new(2, 2);
+    let v = views(2, 16);
+    let mut spec = array(100);
+    spec.priority = 1;
+    let job = w.submit(1, spec);
+    w.submit(2, array(10_000));
+    for _ in 0..60 {
+        round(&mut w, &v);
+        end_one_per_lane_on(&mut w, 1, &success());
+    }
+    assert_eq!(w.job(job).counts().of(TaskState::Completed), 96);
+}
+
+/// Node 0 has one long task and room beside it, and node 1 is full of short ones.
+fn long_and_short() -> (World, Views) {
+    let mut w = World::new(2, 2);
+    let long = w.submit(1, array(1));
+    w.place(long, 0, [0]);
+    w.start(long, 0, 0);
+    let short = w.submit(2, array(10_000));
+    w.place(short, 1, 0..4);
+    let mut spec = array(1);
+    spec.resources = cores(2_000, 256);
+    w.submit(3, spec);
+    (w, views(2, 16))
+}
+
+#[test]
+fn a_claim_moves_to_the_node_whose_tasks_are_short() {
+    let (mut w, v) = long_and_short();
+    for _ in 0..6 {
+        round(&mut w, &v);
+        w.pass(1_000);
+        end_one_per_lane_on(&mut w, 1, &success());
+    }
+    assert_eq!(w.job_state(job_id(3)), JobState::Completed);
+}
+
+#[test]
+fn explain_names_a_claim_to_both_sides() {
+    let mut w = World::new(1, 2);
+    let v = views(1, 16);
+    w.submit(1, array(3));
+    round(&mut w, &v);
+    let mut spec = array(1);
+    (spec.name, spec.resources) = (name("whole"), cores(2_000, 256));
+    let whole = w.submit(2, spec);
+    let younger = w.submit(3, array(1));
+    round(&mut w, &v);
+    let why = |id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
+    assert!(
+        why(younger).contains("keeps its room for job whole"),
+        "{}",
+        why(younger)
+    );
+    assert!(why(whole).contains("kept for this job"), "{}", why(whole));
 }
 
 proptest! {

@@ -23,6 +23,11 @@ impl State {
         }
     }
 
+    /// Tells when the changes that follow happen. It helps to plan only: nothing that is decided or stored depends on it.
+    pub fn set_time(&mut self, now: TimeMs) {
+        self.index.counters.now = now;
+    }
+
     fn apply_one(&mut self, change: &Change) {
         match change {
             Change::Meta(meta) => self.meta = meta.clone(),
@@ -196,12 +201,12 @@ impl State {
             self.index.budgets.remove(&(old, id));
         }
         self.index.budgets.extend(deadline.map(|at| (at, id)));
-        let waits = job.is_open() && job.ready_len() > 0;
+        let waits = job.wants_room();
         self.set_queued(id, waits);
     }
 
     fn set_queued(&mut self, id: JobId, waits: bool) {
-        let Some(job) = self.jobs.get(&id) else {
+        let Some(job) = self.jobs.get_mut(&id) else {
             return;
         };
         let entry = (Reverse(job.spec.priority), id);
@@ -211,6 +216,7 @@ impl State {
         }
         let alike = self.index.queued_alike.entry(Shape::of(job));
         if waits {
+            job.seen.served = self.index.counters.now;
             self.index.queue.insert(entry);
             alike.or_default().insert(entry);
         } else {
@@ -234,6 +240,8 @@ impl State {
         for (index, (old, new)) in (start..).zip(old.iter().zip(&new)) {
             if old != new {
                 job.seen.note(index, *old, *new);
+                let now = self.index.counters.now;
+                job.seen.note_run(index, *old, *new, now);
                 move_cell(job, &mut self.index.due, index, *old, *new);
                 move_place(
                     job,
@@ -257,8 +265,11 @@ impl State {
         let before = job.lanes.remove(&no).unwrap_or(0);
         job.lanes_total = job.lanes_total - before + lanes;
         if job.lanes_total == 0 {
-            self.index.turns.0 += 1;
-            job.seen.rested = self.index.turns.0;
+            self.index.counters.turns += 1;
+            job.seen.rested = self.index.counters.turns;
+        }
+        if lanes > before || job.lanes_total == 0 {
+            job.seen.served = self.index.counters.now;
         }
         if lanes > 0 {
             job.lanes.insert(no, lanes);
@@ -281,6 +292,7 @@ impl State {
                 node.lanes.remove(&id);
             }
         }
+        self.requeue(id);
     }
 
     fn put_sandbox(&mut self, record: &SandboxRecord) {

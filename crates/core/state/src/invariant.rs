@@ -124,7 +124,7 @@ impl State {
             .index
             .queue
             .contains(&(std::cmp::Reverse(job.spec.priority), id));
-        if queued != (job.is_open() && job.ready_len() > 0) {
+        if queued != job.wants_room() {
             return fail("it is in the queue exactly when it has work to place: does not hold");
         }
         Ok(())

@@ -235,6 +235,12 @@ impl Job {
         self.ready.len() - held_back
     }
 
+    /// Whether it belongs in the queue: it has tasks that are ready, or that wait on nodes though it may have more lanes.
+    pub(crate) fn wants_room(&self) -> bool {
+        let ahead = self.counts.placed() > self.lanes_total && self.lanes_left() > 0;
+        self.is_open() && (ahead || self.ready_len() > 0)
+    }
+
     /// Whether tasks of it may be placed: not over, not paused, not being cancelled, nothing to wait for.
     pub fn is_open(&self) -> bool {
         !self.record.state.is_final()

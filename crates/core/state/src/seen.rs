@@ -1,9 +1,9 @@
-//! What a leader has seen of a job itself: where its tasks fail, and when it gave up its last place. It helps to plan, is not stored, and
+//! What a leader has seen of a job itself: where its tasks fail, how long they run, and since when it waits. It helps to plan, is not stored, and
 //! begins anew with each leader, so two states are equal whatever was seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{NodeNo, Reason, TaskState};
+use prism_types::{Millis, NodeNo, Reason, TaskState, TimeMs};
 
 use crate::Cell;
 
@@ -24,6 +24,13 @@ struct Ended {
 pub struct Seen {
     /// Grows from job to job: who gave up its last lane later has a larger one. 0: it has not.
     pub(crate) rested: u64,
+    /// When it came into the queue, or got another lane.
+    pub(crate) served: TimeMs,
+    /// When its running tasks began, by their number and by their node.
+    began: BTreeMap<u32, TimeMs>,
+    running: BTreeSet<(NodeNo, TimeMs, u32)>,
+    /// How long the task ran that completed last.
+    took: Millis,
     ended: BTreeMap<NodeNo, Ended>,
     /// Where the last attempt failed of tasks that are to be tried again.
     failed_on: BTreeMap<u32, NodeNo>,
@@ -57,6 +64,45 @@ impl Seen {
         } else if new.state.is_final() {
             self.failed_on.remove(&index);
         }
+    }
+
+    /// A task of the job has begun, or runs no more.
+    pub(crate) fn note_run(&mut self, index: u32, old: Cell, new: Cell, now: TimeMs) {
+        let on = |cell: Cell| {
+            cell.placed_on()
+                .filter(|_| cell.state == TaskState::Running)
+        };
+        if on(old) == on(new) && new.state != TaskState::Completed {
+            return;
+        }
+        let began = self.began.remove(&index);
+        if let Some((no, at)) = on(old).zip(began) {
+            self.running.remove(&(no, at, index));
+        }
+        if new.state == TaskState::Completed {
+            // The beginning of a short one is not told.
+            self.took = now.since(began.unwrap_or(now));
+        }
+        if let Some(no) = on(new) {
+            self.began.insert(index, now);
+            self.running.insert((no, now, index));
+        }
+    }
+
+    /// Since when it has got no more lanes.
+    pub fn served(&self) -> TimeMs {
+        self.served
+    }
+
+    /// How many of its `lanes` on a node are likely to be taken for longer than `long`: those whose task has run as long already, and
+    /// all if its tasks take that.
+    pub fn slow_on(&self, no: NodeNo, lanes: u32, long: Millis, now: TimeMs) -> u32 {
+        if self.took > long {
+            return lanes;
+        }
+        let before = TimeMs(now.0.saturating_sub(long.0));
+        let old = self.running.range((no, TimeMs(0), 0)..(no, before, 0));
+        u32::try_from(old.count()).map_or(lanes, |old| old.min(lanes))
     }
 
     /// When it gave up its last place, compared with others; 0 if it has not.
@@ -93,8 +139,6 @@ impl Seen {
 
 #[cfg(test)]
 mod tests {
-    use prism_types::TimeMs;
-
     use super::*;
 
     #[test]

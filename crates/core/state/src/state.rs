@@ -62,11 +62,16 @@ impl Shape {
     }
 }
 
-/// How often a job gave up its last lane, since this leader began; see [`crate::Seen`].
+/// What a leader counts by, for [`crate::Seen`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Turns(pub u64);
+pub(crate) struct Counters {
+    /// How often a job gave up its last lane, since it began.
+    pub turns: u64,
+    /// The time of its round.
+    pub now: TimeMs,
+}
 
-impl PartialEq for Turns {
+impl PartialEq for Counters {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
@@ -87,7 +92,7 @@ pub(crate) struct Index {
     pub dependents: BTreeMap<JobId, BTreeSet<JobId>>,
     /// Jobs that are not over.
     pub unfinished: u32,
-    /// Open jobs with ready tasks: highest priority first, then oldest.
+    /// Open jobs with tasks that are ready, or wait on a node and might run elsewhere: highest priority first, then oldest.
     pub queue: BTreeSet<Queued>,
     /// The same by what each task asks for.
     pub queued_alike: BTreeMap<Shape, BTreeSet<Queued>>,
@@ -109,7 +114,7 @@ pub(crate) struct Index {
     pub join_token_timer: BTreeSet<(TimeMs, TokenId)>,
     pub member_by_name: BTreeMap<Name, NodeId>,
     pub key_timer: BTreeSet<(TimeMs, Arc<str>)>,
-    pub turns: Turns,
+    pub counters: Counters,
     /// Digests of file contents that are stored.
     pub blobs: BTreeSet<Arc<str>>,
 }

@@ -149,7 +149,12 @@ impl State {
         Some(job)
     }
 
-    /// Open jobs that have tasks to place: highest priority first, then oldest.
+    /// What [`State::set_time`] was told last.
+    pub fn time(&self) -> TimeMs {
+        self.index.counters.now
+    }
+
+    /// Open jobs that have tasks to place, or tasks that wait on nodes: highest priority first, then oldest.
     pub fn queue(&self) -> impl Iterator<Item = &Job> {
         self.index
             .queue
@@ -397,7 +402,7 @@ impl State {
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
             lanes: job.lanes_on(no),
-            recall: job.record.paused || phase.is_some(),
+            recall: job.record.paused || node.record.cordoned,
             tasks: job
                 .tasks_on(no)
                 .filter_map(|i| desired_task(job, i, drained))

@@ -7,7 +7,8 @@ use prism_runtime::{BootMs, Capability, Exec, Launch, Observed, RunEvent, Runtim
 use prism_types::{Millis, RunId};
 use serde::{Deserialize, Serialize};
 
-/// Version of everything in this file. A supervisor of another version is left alone, with a clear error.
+/// Version of everything in this file. A supervisor of another version is left alone, with a clear error. A new kind of event needs no
+/// new version: an older supervisor does not tell it.
 pub const VERSION: u32 = 4;
 
 /// Largest frame.

@@ -290,6 +290,7 @@ impl Leader {
         let shared = self.control.shared.clone();
         let now = shared.clock.now();
         let mut state = shared.state.write().await;
+        state.set_time(now);
         let mut round = Round::default();
         let mut taken = 0;
         for request in batch.iter() {

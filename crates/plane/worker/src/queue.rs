@@ -25,6 +25,8 @@ struct JobQueue {
     lanes: u32,
     running: BTreeSet<TaskRef>,
     waiting: VecDeque<AssignedTask>,
+    /// Since the runtime returned some: how many have finished since the last measure. None is given ahead before they are short again.
+    slow: Option<u32>,
 }
 
 /// The node's queue.
@@ -67,6 +69,7 @@ impl Queue {
             if q.waiting.is_empty() || !may(job) {
                 continue;
             }
+            let ahead = if q.slow.is_some() { 0 } else { ahead };
             let room = if q.lanes == 0 {
                 0
             } else {
@@ -97,17 +100,26 @@ impl Queue {
 
     /// A running task is over. False if it was not known to run.
     pub(crate) fn over(&mut self, task: TaskRef) -> bool {
+        let known = self.leave(task, |slow| slow.map(|finished| finished + 1));
+        self.finished += u32::from(known);
+        known
+    }
+
+    /// The runtime has returned a task that was given ahead. False if it was not known to be there.
+    pub(crate) fn returned(&mut self, task: TaskRef) -> bool {
+        self.leave(task, |_| Some(0))
+    }
+
+    fn leave(&mut self, task: TaskRef, slow: impl Fn(Option<u32>) -> Option<u32>) -> bool {
         let Some(q) = self.jobs.get_mut(&task.job) else {
             return false;
         };
         let known = q.running.remove(&task);
+        q.slow = slow(q.slow);
         if q.running.is_empty() && q.waiting.is_empty() {
             self.jobs.remove(&task.job);
         }
-        if known {
-            self.running -= 1;
-            self.finished += 1;
-        }
+        self.running -= u32::from(known);
         known
     }
 
@@ -206,6 +218,10 @@ impl Queue {
         }
         let now = f64::from(self.finished) / seconds;
         self.finished = 0;
+        for q in self.jobs.values_mut() {
+            let is_slow = |finished: &u32| f64::from(*finished) / seconds * AHEAD_SECONDS < 1.0;
+            q.slow = q.slow.filter(is_slow).map(|_| 0);
+        }
         // Follows a rise at once and a fall slowly: an empty buffer costs more than a long one.
         self.rate = if now > self.rate {
             now

@@ -240,6 +240,12 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
     .await;
     let before = script.renewed.lock().unwrap().len();
     say(ToWorker::Renewed { sent: third + 1 });
+    // Its return shows that the answer before it was taken in.
+    say(ToWorker::Assign {
+        job,
+        lanes: 1,
+        tasks: vec![assigned(1)],
+    });
     say(ToWorker::Recall(job));
     while !matches!(
         control.from_worker.recv().await.unwrap(),

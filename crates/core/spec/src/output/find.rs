@@ -314,6 +314,9 @@ fn shown(text: &str, at: usize) -> String {
     let some: String = rest.chars().take(SHOWN).collect();
     match some.is_empty() {
         true => "it ends too early".to_owned(),
+        false if text.starts_with("{'") => {
+            format!("it is none at: {some}; print it with json.dumps(…, default=str)")
+        }
         false => format!("it is none at: {some}"),
     }
 }

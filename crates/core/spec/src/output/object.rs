@@ -98,14 +98,25 @@ impl<'a> Reader<'a> {
         self.listed(b'}', |r| {
             match r.peek()? {
                 b'"' | b'\'' => r.string()?,
-                // A dictionary's keys may be numbers, and those of an object are text.
-                b'-' | b'0'..=b'9' => {
+                b'{' | b'[' => return None,
+                // A dictionary's keys may be other values, and those of an object are text.
+                _ => {
                     r.is_json = false;
-                    r.out.push('"');
-                    r.number()?;
-                    r.out.push('"');
+                    let from = r.out.len();
+                    let at = r.at;
+                    if r.value().is_none() {
+                        r.at = at;
+                        return None;
+                    }
+                    // A key within a key would be escaped once more at each depth.
+                    if r.out[from..].contains('{') {
+                        return None;
+                    }
+                    if !r.out[from..].starts_with('"') {
+                        let key = serde_json::Value::from(r.out.split_off(from));
+                        r.out.push_str(&key.to_string());
+                    }
                 }
-                _ => return None,
             }
             r.skip_space();
             if !r.takes(b':') {
@@ -152,11 +163,28 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Copies a text. `pprint` breaks a long one into pieces, each in quotes on a line of its own.
     fn string(&mut self) -> Option<()> {
+        let mut text = String::new();
+        loop {
+            self.quoted(&mut text)?;
+            let end = self.at;
+            self.skip_space();
+            if !self.text[end..self.at].contains('\n') || !matches!(self.peek(), Some(b'"' | b'\''))
+            {
+                break;
+            }
+            self.is_json = false;
+        }
+        self.out
+            .push_str(&serde_json::Value::from(text).to_string());
+        Some(())
+    }
+
+    fn quoted(&mut self, text: &mut String) -> Option<()> {
         let quote = self.peek()?;
         self.is_json &= quote == b'"';
         self.at += 1;
-        let mut text = String::new();
         loop {
             let rest = self.text.get(self.at..)?;
             let next = rest.chars().next()?;
@@ -164,13 +192,10 @@ impl<'a> Reader<'a> {
             match next {
                 '\n' => return None,
                 '\\' => text.push(self.escaped()?),
-                _ if next == char::from(quote) => break,
+                _ if next == char::from(quote) => return Some(()),
                 _ => text.push(next),
             }
         }
-        self.out
-            .push_str(&serde_json::Value::from(text).to_string());
-        Some(())
     }
 
     fn escaped(&mut self) -> Option<char> {
@@ -274,7 +299,7 @@ impl<'a> Reader<'a> {
         self.at += word.len();
         let json = match word {
             "true" | "false" | "null" | "NaN" | "Infinity" | "Inf" | "NA" | "nan" | "inf" => true,
-            "True" | "False" | "None" => false,
+            "True" | "False" | "None" | "np.True_" | "np.False_" => false,
             _ if self.peek() == Some(b'(') && is_wrapper(word) => {
                 self.is_json = false;
                 return self.wrapped();
@@ -283,8 +308,8 @@ impl<'a> Reader<'a> {
         };
         self.is_json &= json;
         self.out.push_str(match word {
-            "true" | "True" => "true",
-            "false" | "False" => "false",
+            "true" | "True" | "np.True_" => "true",
+            "false" | "False" | "np.False_" => "false",
             _ => "null",
         });
         Some(())
@@ -336,7 +361,17 @@ fn is_wrapper(name: &str) -> bool {
         size.is_some_and(|size| !size.is_empty() && size.bytes().all(|b| b.is_ascii_digit()))
     });
     let others = [
-        "tensor", "array", "Array", "bool_", "bool", "str_", "longlong", "Decimal",
+        "tensor",
+        "array",
+        "Array",
+        "bool_",
+        "bool",
+        "str_",
+        "longlong",
+        "Decimal",
+        "PosixPath",
+        "PurePosixPath",
+        "Counter",
     ];
     sized && !name.starts_with("complex") || others.contains(&name)
 }
@@ -402,6 +437,20 @@ mod tests {
     }
 
     #[test]
+    fn long_texts_of_pprint_paths_and_keys_of_numpy_are_read() {
+        is(
+            "{'name': 'a long '\n         \"text's \"\n         'end',\n 'p': PosixPath('/a')}",
+            r#"{"name":"a long text's end","p":"/a"}"#,
+            false,
+        );
+        is(
+            "{np.int64(0): np.True_, np.str_('a'): 1, (1, 2): 2, None: Counter({'x': 3})}",
+            r#"{"0":true,"a":1,"[1,2]":2,"null":{"x":3}}"#,
+            false,
+        );
+    }
+
+    #[test]
     fn all_else_is_no_object() {
         for text in [
             "",
@@ -411,6 +460,7 @@ mod tests {
             "{1, 2}",
             "{a: 1}",
             "{\"a\" 1}",
+            "{'a': 'b' 'c'}",
             "{\"a\": 1,, \"b\": 2}",
             "{,}",
             "{\"a\": 1} x",

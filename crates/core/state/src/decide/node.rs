@@ -4,7 +4,7 @@ use prism_types::{Id, NodeId, NodeNo, NodeState, Reason, Rejection, Resources, S
 
 use super::draft::Draft;
 use super::task::{GiveBack, give_back};
-use crate::{Node, NodeRecord, Registration, Reply, Subject};
+use crate::{Action, Node, NodeRecord, Registration, Reply, Subject};
 
 pub(super) fn init(d: &mut Draft<'_>, cluster: Id) -> Result<Reply, Rejection> {
     match d.meta.cluster {
@@ -245,6 +245,13 @@ pub(super) fn cordon(d: &mut Draft<'_>, id: NodeId, on: bool) -> Result<Reply, R
         };
         let message = format!("node {} {what}", node.record.name);
         d.event(kind, Subject::Node(id), None, message);
+        if on {
+            let recall = |job: &_| Action::Recall {
+                node: id,
+                job: *job,
+            };
+            d.actions.extend(node.jobs.iter().map(recall));
+        }
         d.put_node(NodeRecord {
             cordoned: on,
             // Whoever lets work come again does not want the node emptied.

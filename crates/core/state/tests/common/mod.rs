@@ -43,6 +43,7 @@ impl World {
 
     pub fn propose(&mut self, proposal: &Proposal) -> Result<Reply, Rejection> {
         let decided = propose(&self.state, proposal, self.now)?;
+        self.state.set_time(self.now);
         self.state.apply(&decided.changes);
         for (key, value) in encode_batch(&decided.changes) {
             match value {

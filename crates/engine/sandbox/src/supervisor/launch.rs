@@ -123,6 +123,9 @@ impl Supervisor {
     /// Lets those go on that were held and have a lane now; their time runs from here.
     pub(super) fn release(&mut self) {
         for id in self.queue.take_released() {
+            if self.shortage.is_returned(&id) {
+                continue;
+            }
             let Some(index) = self.by_id.get(&id).copied() else {
                 continue;
             };

@@ -33,6 +33,7 @@ mod plain;
 mod preparing;
 mod report;
 mod requests;
+mod returning;
 mod rights;
 mod room;
 mod run;
@@ -176,6 +177,7 @@ impl Supervisor {
         loop {
             let untold = self.events.len();
             self.try_again();
+            self.return_stuck();
             // What is refused here is told at the end of the round, which nothing else may bring about.
             let more = self.launch_queued() || self.events.len() > untold;
             let draining = self.slots.drain(self.driver.as_deref());
@@ -261,6 +263,9 @@ impl Supervisor {
         }
         if let Some(again) = self.journal_again {
             sooner(again);
+        }
+        if let Some(at) = self.queue.stuck_at().filter(|_| !self.stopping) {
+            sooner(at);
         }
         if let Some(due) = self.shortage.due() {
             sooner(due);

@@ -26,7 +26,7 @@ impl Supervisor {
                 RunEvent::Started { id, .. } | RunEvent::Exited { id, .. } => {
                     id.as_task().is_some()
                 }
-                RunEvent::Restarted => false,
+                RunEvent::Restarted | RunEvent::Returned { .. } => false,
             });
         if !only_tasks || self.queue.is_empty() || self.stopping {
             self.held_since = None;

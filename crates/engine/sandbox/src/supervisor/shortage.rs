@@ -32,6 +32,8 @@ pub enum Asked {
     Exec(Exec, u64),
     /// It was to end before it began.
     Stopped,
+    /// It is not to begin, and goes back to the daemon.
+    Returned,
 }
 
 /// What there is too little of.
@@ -95,6 +97,18 @@ impl Shortage {
                 *asked = Asked::Stopped;
             }
         }
+    }
+
+    /// A launch that has not begun is to go back; false if it is to end, or going already.
+    pub fn take_back(&mut self, id: &RunId) -> bool {
+        let asked = self.asked.get_mut(id);
+        let launch = asked.filter(|asked| matches!(asked, Asked::Launch(_)));
+        launch.map(|asked| *asked = Asked::Returned).is_some()
+    }
+
+    /// Whether it is going back.
+    pub fn is_returned(&self, id: &RunId) -> bool {
+        matches!(self.asked.get(id), Some(Asked::Returned))
     }
 
     /// When it is tried again.
@@ -185,6 +199,10 @@ impl Supervisor {
     /// Looks at what is over before it is told: `None` if it never began, for want of something, and is to begin later.
     pub(super) fn begins_later(&mut self, mut over: Observed) -> Option<Observed> {
         let asked = self.shortage.asked.remove(&over.id);
+        if matches!(asked, Some(Asked::Returned)) {
+            self.tell_returned(over.id);
+            return None;
+        }
         let Some(report) = &mut over.exited else {
             return Some(over);
         };
@@ -220,7 +238,7 @@ impl Supervisor {
         }
         let in_time = match &asked {
             Asked::Launch(launch) => launch.lease.is_none() || self.leases.has(&launch.id),
-            Asked::Exec(..) | Asked::Stopped => true,
+            Asked::Exec(..) | Asked::Stopped | Asked::Returned => true,
         };
         if !in_time || !self.waits() {
             report.detail = self.explained(lack, &report.detail);
@@ -234,7 +252,7 @@ impl Supervisor {
                 self.shortage.programs = true;
                 self.early.push(exec);
             }
-            Asked::Stopped => {}
+            Asked::Stopped | Asked::Returned => {}
         }
         None
     }

@@ -80,6 +80,11 @@ impl Supervisor {
 
     /// Tells that a run has begun; it may be over already.
     pub(super) fn announce(&mut self, index: usize, told: u32) {
+        // The death of one that is held closes what its beginning would.
+        let run = self.runs[index].as_ref();
+        if run.is_some_and(|run| self.shortage.is_returned(&run.id)) {
+            return;
+        }
         self.starting.retain(|i| *i != index);
         // It may have been made and have told of it since numbers were looked at last.
         self.note_one_made(index);

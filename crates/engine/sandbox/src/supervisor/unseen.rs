@@ -18,7 +18,7 @@ pub fn explained(asked: &Asked, why: &str) -> Option<String> {
             (launch.program.as_ref()?, launch.isolation, has_image)
         }
         Asked::Exec(exec, _) => (&exec.program, Isolation::Sandboxed, false),
-        Asked::Stopped => return None,
+        Asked::Stopped | Asked::Returned => return None,
     };
     let name = program.argv.first()?;
     if why != child::not_found(name) {

@@ -5,9 +5,13 @@
 //! they are held there, and released when a lane is free.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::time::{Duration, Instant};
 
 use prism_runtime::Launch;
 use prism_types::{JobId, RunId};
+
+/// So long tasks wait behind lanes of which none comes free.
+const STUCK: Duration = Duration::from_millis(500);
 
 /// One job's tasks.
 #[derive(Debug, Default)]
@@ -18,6 +22,8 @@ struct Lanes {
     waiting: VecDeque<Launch>,
     /// Prepared, or on their way to it, in order.
     held: VecDeque<RunId>,
+    /// When those that wait are stuck, unless a lane comes free before.
+    stuck: Option<Instant>,
 }
 
 impl Lanes {
@@ -154,6 +160,7 @@ impl Waiting {
             return;
         };
         while lanes.taken < lanes.width {
+            lanes.stuck = None;
             if let Some(first) = lanes.held.pop_front() {
                 lanes.taken += 1;
                 self.held -= 1;
@@ -166,9 +173,28 @@ impl Waiting {
             lanes.taken += 1;
             self.ready.push_back(next);
         }
-        if lanes.taken == 0 && lanes.waiting.is_empty() && lanes.held.is_empty() {
+        if !lanes.waiting.is_empty() || !lanes.held.is_empty() {
+            lanes.stuck.get_or_insert_with(|| Instant::now() + STUCK);
+        } else if lanes.taken == 0 {
             self.lanes.remove(&job);
         }
+    }
+
+    /// When some are stuck next.
+    pub fn stuck_at(&self) -> Option<Instant> {
+        self.lanes.values().filter_map(|lanes| lanes.stuck).min()
+    }
+
+    /// Those that are stuck by now, held or not; each time that they are, once.
+    pub fn stuck(&mut self, now: Instant) -> Vec<RunId> {
+        let mut out = Vec::new();
+        for lanes in self.lanes.values_mut() {
+            if lanes.stuck.take_if(|at| *at <= now).is_some() {
+                out.extend(lanes.held.iter().cloned());
+                out.extend(lanes.waiting.iter().map(|launch| launch.id.clone()));
+            }
+        }
+        out
     }
 
     /// Takes out what will not begin.

@@ -52,6 +52,10 @@ fn main() {
             "tasks_of_many_are_heard_of",
             runs::tasks_of_many_are_heard_of,
         ),
+        (
+            "tasks_behind_a_long_one_are_returned",
+            runs::tasks_behind_a_long_one_are_returned,
+        ),
         ("sandboxes_run_programs", runs::sandboxes_run_programs),
         ("stopping_has_grace", lives::stopping_has_grace),
         ("many_run_at_once", runs::many_run_at_once),

@@ -365,7 +365,7 @@ pub fn tasks_of_many_are_heard_of() {
         // More than a pipe holds.
         node.wait_output(&format!("many-{n}-0"), "end\n");
         node.rt().stop(&ids[..1], Millis(60_000)).unwrap();
-        let ends = ids.each_ref().map(|id| node.wait_exit(id).exit);
+        let ends = tasks.each_ref().map(|task| end_of(&node, task).exit);
         assert_eq!(ends, [7, 0, 3].map(ExitStatus::Code), "{isolation:?}");
         for run in &ids {
             let told: Vec<&str> = node
@@ -378,6 +378,83 @@ pub fn tasks_of_many_are_heard_of() {
                 })
                 .collect();
             assert_eq!(told, ["started", "exited"], "{run}");
+        }
+    }
+}
+
+/// How a task ends that is launched again as often as it is returned.
+fn end_of(node: &Node, task: &prism_runtime::Launch) -> prism_types::RunReport {
+    let back = RunEvent::Returned {
+        id: task.id.clone(),
+    };
+    for launched in 0.. {
+        let end = node.wait("its end", |events| {
+            let end = events.iter().find_map(|event| match event {
+                RunEvent::Exited { id, report } if *id == task.id => Some(report.clone()),
+                _ => None,
+            });
+            let is_back = events.iter().filter(|event| **event == back).count() > launched;
+            (is_back || end.is_some()).then_some(end)
+        });
+        match end {
+            Some(report) => return report,
+            None => node.rt().launch(vec![task.clone()]).unwrap(),
+        }
+    }
+    unreachable!()
+}
+
+/// Prepared or not, they have not begun, and may be launched again under the same name.
+pub fn tasks_behind_a_long_one_are_returned() {
+    let node = Node::new();
+    for (n, isolation) in [(1, Sandboxed), (2, Plain)] {
+        let task = |index: u32, script: &str| {
+            let mut launch = node.task(&format!("behind-{n}-{index}"), isolation, script);
+            launch.id = RunId::task(TaskRef {
+                job: JobId::new(1, n),
+                index,
+                attempt: 1,
+            });
+            launch.lanes = 1;
+            launch
+        };
+        let tasks = [
+            task(0, "sleep 600"),
+            task(1, "echo once"),
+            task(2, "echo once"),
+        ];
+        node.rt().launch(tasks.to_vec()).unwrap();
+        for task in &tasks[1..] {
+            let back = RunEvent::Returned {
+                id: task.id.clone(),
+            };
+            node.wait("its return", |events| events.contains(&back).then_some(()));
+            assert!(
+                !task.logs.exists()
+                    || std::fs::read_dir(&task.logs).unwrap().all(|file| {
+                        !file
+                            .unwrap()
+                            .file_name()
+                            .to_string_lossy()
+                            .starts_with("stdout")
+                    })
+            );
+        }
+        let known = node.rt().observe().unwrap();
+        assert!(
+            tasks[1..]
+                .iter()
+                .all(|task| known.iter().all(|run| run.id != task.id))
+        );
+        node.rt().stop(&[tasks[0].id.clone()], Millis(0)).unwrap();
+        node.wait_exit(&tasks[0].id);
+        for (index, task) in tasks.iter().enumerate().skip(1) {
+            assert_eq!(
+                end_of(&node, task).exit,
+                ExitStatus::Code(0),
+                "{isolation:?}"
+            );
+            node.wait_output(&format!("behind-{n}-{index}"), "once\n");
         }
     }
 }

@@ -19,6 +19,7 @@ impl Worker {
     }
 
     fn on_batch(&mut self, batch: Vec<RunEvent>) {
+        let mut returned = Vec::new();
         for event in batch {
             match event {
                 RunEvent::Started { id, at, .. } => match id.as_task() {
@@ -59,8 +60,12 @@ impl Worker {
                     },
                 },
                 RunEvent::Restarted => self.on_restarted(),
+                RunEvent::Returned { id } => {
+                    returned.extend(id.as_task().filter(|task| self.queue.returned(*task)));
+                }
             }
         }
+        self.give_back(returned);
     }
 
     /// The supervisor died and was replaced. The new one tells of what had begun; what was only handed to the old one is lost too.

@@ -204,8 +204,16 @@ impl Worker {
         }
     }
 
-    fn give_back(&mut self, tasks: Vec<TaskRef>) {
-        self.live().retain(|t| !tasks.contains(t));
+    pub(super) fn give_back(&mut self, tasks: Vec<TaskRef>) {
+        // An empty answer would bring about another round, and another recall.
+        if tasks.is_empty() {
+            return;
+        }
+        let mut live = self.live();
+        for task in &tasks {
+            live.remove(task);
+        }
+        drop(live);
         self.reports.push(ToControl::Returned(tasks));
     }
 
@@ -214,9 +222,7 @@ impl Worker {
         let jobs: Vec<JobId> = self.jobs.keys().copied().collect();
         for job in jobs {
             let tasks = self.queue.recall(job);
-            if !tasks.is_empty() {
-                self.give_back(tasks);
-            }
+            self.give_back(tasks);
         }
     }
 

@@ -1,0 +1,109 @@
+//! Claims: who cannot get its share because others hold the room has a claim to the nodes where it comes free.
+//!
+//! There nobody else gets more, so that room comes free without stopping anything. A job may claim room from jobs of lower priority,
+//! from jobs above their share, from those that have nothing left to begin, and, while it has none at all, from younger ones. All other
+//! nodes work on.
+//!
+//! Nobody says how long a task takes, so a claim begins where most is free, and moves to a node whose tasks have turned out much
+//! shorter than the wait. As the wait grows, more tasks are short beside it, and the claim comes to rest.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use prism_state::State;
+use prism_types::{JobId, Millis, Resources};
+
+use crate::pool::{Pool, Slot};
+use crate::share::Share;
+
+/// A task is short if the wait so far is so many times as long.
+const SHORTER: u64 = 3;
+/// Less than this tells nothing: beginnings are heard of late.
+const SHORT_MIN: Millis = Millis(1_000);
+
+/// What a job holds and what is fair.
+pub(crate) struct Part {
+    pub lanes: u32,
+    pub fair: u32,
+}
+
+/// Who gives way.
+#[derive(Clone, Copy)]
+struct Givers<'p> {
+    parts: &'p BTreeMap<JobId, Part>,
+    /// All that are not more urgent, and not only those that have to.
+    all: bool,
+    /// Only tasks that are shorter.
+    within: Option<Millis>,
+}
+
+/// Claims the nodes where room for so many lanes comes free: first those where it does soon, then those that have most of it already.
+pub(crate) fn claim<'a>(
+    state: &'a State,
+    pool: &mut Pool<'a>,
+    share: &Share<'a>,
+    parts: &BTreeMap<JobId, Part>,
+    mut lacks: u32,
+) {
+    let need = share.need();
+    let waited = state.time().since(share.job.seen().served());
+    let short = Some(Millis(waited.0 / SHORTER)).filter(|short| *short >= SHORT_MIN);
+    let could = |(n, slot): (usize, &Slot<'a>), all: bool| {
+        if slot.claimed.is_some() || need.misfit(slot.node, Some(&slot.view)).is_some() {
+            return None;
+        }
+        let lanes = |within| {
+            let room = reclaimable(state, slot, share, Givers { parts, all, within });
+            Some(need.resources.times_in(&room, u32::MAX)).filter(|lanes| *lanes > 0)
+        };
+        let at_last = lanes(None)?;
+        let soon = short.and_then(|short| lanes(Some(short)));
+        let order = (soon.is_none(), Reverse(slot.free.cpu));
+        Some((order, n, soon.unwrap_or(at_last)))
+    };
+    let slots = || pool.slots.iter().enumerate();
+    let mut found: Vec<_> = slots().filter_map(|slot| could(slot, false)).collect();
+    if share.lanes == 0 && found.iter().all(|((late, _), ..)| *late) {
+        // What others have above their share is too little on any node, or long in coming: one node is emptied for it.
+        let emptied = slots().filter_map(|slot| could(slot, true));
+        let sooner = emptied.filter(|((late, _), ..)| !late || found.is_empty());
+        let sooner: Vec<_> = sooner.collect();
+        found.extend(sooner);
+    }
+    found.sort_unstable();
+    for (_, n, lanes) in found {
+        if lacks == 0 {
+            break;
+        }
+        pool.slots[n].claimed = Some(share.job.id());
+        lacks = lacks.saturating_sub(lanes);
+    }
+}
+
+/// The room of a node once others have given way there.
+fn reclaimable(state: &State, slot: &Slot<'_>, share: &Share<'_>, who: Givers<'_>) -> Resources {
+    let no = slot.node.record().no;
+    let mut room = slot.free;
+    for (id, lanes) in slot.node.lanes() {
+        let Some(job) = state.job(*id).filter(|_| *id != share.job.id()) else {
+            continue;
+        };
+        let mut given = match who.parts.get(id) {
+            Some(_) if who.all => *lanes,
+            Some(_) if share.lanes == 0 && *id > share.job.id() => *lanes,
+            Some(part) => part.lanes.saturating_sub(part.fair).min(*lanes),
+            None if job.spec().priority < share.job.spec().priority => *lanes,
+            // It has nothing more to begin, and gives its room back as its tasks end.
+            None if !state.is_queued(job) => *lanes,
+            None => 0,
+        };
+        if let Some(short) = who.within.filter(|_| given > 0) {
+            given = given.min(lanes - job.seen().slow_on(no, *lanes, short, state.time()));
+        }
+        room = match given == *lanes {
+            true => room.plus(&job.granted_on(no), 1),
+            false => room.plus(&job.spec().resources, given),
+        };
+    }
+    room
+}

@@ -1,0 +1,76 @@
+//! What was sent ahead to wait on a node, and is called back: for another's claim, from a node that fails it, or to room elsewhere.
+
+use std::cmp::Reverse;
+
+use prism_state::{Job, State};
+use prism_types::{JobId, NodeId, TaskState};
+
+use crate::pool::{Pool, Slot};
+use crate::share::Share;
+
+/// Tasks of others that wait on the nodes that a job has claimed.
+pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec<(JobId, NodeId)> {
+    let claimed = pool.slots.iter().filter(|s| s.claimed == Some(claimant));
+    let waits = |slot: &Slot<'_>, job: &Job, lanes: u32| {
+        job.id() != claimant && job.placed_on(slot.node.record().no) > lanes
+    };
+    let of = |slot: &Slot<'_>| {
+        let jobs = slot.node.lanes().iter();
+        let jobs = jobs.filter_map(|(id, lanes)| Some((state.job(*id)?, *lanes)));
+        let waiting = jobs.filter(|(job, lanes)| waits(slot, job, *lanes));
+        let node = slot.node.record().id;
+        waiting.map(|(job, _)| (job.id(), node)).collect::<Vec<_>>()
+    };
+    claimed.flat_map(of).collect()
+}
+
+/// Nodes where tasks of a job wait although it has come to be left out there.
+pub(crate) fn left_out(pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
+    let need = share.need();
+    let lanes = share.job.lanes().iter();
+    let slots = lanes.filter_map(|(no, lanes)| Some((&pool.slots[pool.slot_of(*no)?], *lanes)));
+    let waits = slots.filter(|(slot, lanes)| share.job.placed_on(slot.node.record().no) > *lanes);
+    let out = waits.filter(|(slot, _)| need.misfit(slot.node, Some(&slot.view)).is_some());
+    out.map(|(slot, _)| (share.job.id(), slot.node.record().id))
+        .collect()
+}
+
+/// Nodes where most tasks of a job wait, as many as fill the room that this round has kept for them.
+pub(crate) fn for_room(state: &State, pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
+    let mut lacks = share.kept;
+    if lacks == 0 {
+        return Vec::new();
+    }
+    let now = |(node, before): (NodeId, u32)| {
+        let slot = state.node(node).and_then(|n| pool.slot_of(n.record().no));
+        let waiting = slot.map_or(before, |slot| share.waiting_on(pool, slot));
+        (waiting > 0).then_some((Reverse(waiting), node))
+    };
+    let mut nodes: Vec<_> = waiting(state, pool, share.job).filter_map(now).collect();
+    nodes.sort_unstable();
+    let enough = nodes.into_iter().take_while(|(Reverse(waiting), _)| {
+        let needed = lacks > 0;
+        lacks = lacks.saturating_sub(*waiting);
+        needed
+    });
+    enough.map(|(_, node)| (share.job.id(), node)).collect()
+}
+
+/// How many tasks of a job wait on nodes that would give them back. Not counted while the queue has enough for any round.
+pub(crate) fn stranded(state: &State, pool: &Pool<'_>, job: &Job) -> u32 {
+    let not_begun = job.counts().of(TaskState::Assigned);
+    if not_begun == 0 || job.ready_len() >= pool.tasks_max {
+        return 0;
+    }
+    let waiting = waiting(state, pool, job).map(|(_, tasks)| tasks);
+    waiting.sum::<u32>().min(not_begun)
+}
+
+/// How many of a job wait on each node that is connected.
+fn waiting(state: &State, pool: &Pool<'_>, job: &Job) -> impl Iterator<Item = (NodeId, u32)> {
+    job.lanes().iter().filter_map(|(no, lanes)| {
+        let waiting = job.placed_on(*no).checked_sub(*lanes).filter(|n| *n > 0)?;
+        let node = state.node_id(*no).filter(|id| pool.is_connected(*id))?;
+        Some((node, waiting))
+    })
+}

@@ -1,0 +1,38 @@
+//! Tasks that were handed over ahead of short ones, and are stuck behind long ones, go back to the daemon: here nobody could give them to
+//! another node, or keep them from beginning.
+
+use std::time::Instant;
+
+use prism_runtime::RunEvent;
+use prism_types::{Millis, RunId, StopCause};
+
+use super::journal::Record;
+use super::state::Supervisor;
+
+impl Supervisor {
+    /// Returns those that are stuck. One that is prepared is killed where it is held, and returned when it is gone.
+    pub(super) fn return_stuck(&mut self) {
+        let now = Instant::now();
+        if self.stopping || self.queue.stuck_at().is_none_or(|at| at > now) {
+            return;
+        }
+        let ids = self.queue.stuck(now);
+        for launch in self.queue.take_out(&ids) {
+            self.tell_returned(launch.id);
+        }
+        for id in &ids {
+            if let Some(index) = self.by_id.get(id).copied()
+                && self.shortage.take_back(id)
+            {
+                self.end(index, StopCause::Requested, Millis(0));
+            }
+        }
+    }
+
+    /// Nothing is left of it here.
+    pub(super) fn tell_returned(&mut self, id: RunId) {
+        self.leases.over(&id);
+        self.journal.note(&Record::Forgotten(vec![id.clone()]));
+        self.events.push(RunEvent::Returned { id });
+    }
+}

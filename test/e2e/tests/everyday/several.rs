@@ -167,3 +167,12 @@ fn what_ran_after_the_end_of_another_waits_for_it_again() {
     let ended = |id: &str| server.finished(id)["finished"].as_u64().expect("a time");
     assert!(ended(report.trim()) >= ended(&tests));
 }
+
+#[test]
+fn results_for_programs_say_that_none_is_over_yet() {
+    let server = Server::start();
+    let job = begun(&server, "night", "sleep 600");
+    let said = server.ctl(&["job", "results", &job, "-o", "csv"]).expect(0);
+    assert!(said.stderr.contains("only 0 of 1"), "{}", said.stderr);
+    server.ctl(&["job", "cancel", &job]).expect(0);
+}

@@ -63,6 +63,9 @@ fn note_missing_of(
     if said(NO_FILE) && said(&["/dev/fd/"]) {
         return out.note("what <(…) gives is a pipe of your shell, which no task has: write it to a file, or quote the line: bash -c '… <(…)'");
     }
+    if said(&["Device or resource busy"]) && !is_plain && !spec.volumes.is_empty() {
+        return out.note("a volume itself cannot be removed or replaced, as sed -i, gzip and mv do with a file: name the folder that holds it, or empty a folder with rm -rf out/*");
+    }
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(
             "a task has no variables of your shell: pass it on with --env {name}"

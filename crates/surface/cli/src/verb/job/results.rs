@@ -108,7 +108,9 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
 /// Says so where some tasks have results and others are still to come.
 async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<(), Failure> {
     let counts = server.client().jobs().get(job).await?.counts;
-    if (1..counts.total).contains(&counts.done()) {
+    // A table without rows says why by itself.
+    let from = if out.format == Format::Table { 1 } else { 0 };
+    if (from..counts.total).contains(&counts.done()) {
         out.note(&format!(
             "only {} of {} tasks are over; --follow waits for the rest",
             counts.done(),

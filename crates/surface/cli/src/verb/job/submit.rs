@@ -27,8 +27,8 @@ Examples:
   prismctl job submit --array 100 --cpu 250m -- sh -c 'echo $PRISM_TASK_INDEX'
   seq 10 20 | prismctl job submit --map - --env PORT=80 -- echo {item}
 
-The id of the job is printed on standard output. Repeating a submission under
-the same --key is safe."
+The id of the job is printed on standard output; with --wait, how it ended
+(-o json has its id). Repeating a submission under the same --key is safe."
 )]
 pub struct SubmitArgs {
     #[command(flatten)]

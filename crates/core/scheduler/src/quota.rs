@@ -15,7 +15,9 @@ struct Left {
     promised: Room,
     /// More is in use than allowed: what runs goes on, and nothing follows it.
     exceeded: bool,
-    /// The highest priority of a job that only the quota keeps from having anything.
+    /// What there is once its tasks have ended.
+    at_last: Room,
+    /// The highest priority of a job that only the quota keeps from having anything until then.
     waits: Option<i32>,
 }
 
@@ -25,12 +27,21 @@ pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, Left>>);
 impl<'a> Quotas<'a> {
     pub fn new(state: &'a State) -> Self {
         let limited = state.namespaces().filter(|(r, _)| !r.quota.is_unlimited());
+        let mut tasks = None;
         let left = limited.map(|(record, used)| {
             let room = record.quota.room(&used);
+            let exceeded = record.quota.is_exceeded(&used);
+            let mut rest = used;
+            rest.instances = 0;
+            let tasks = tasks.get_or_insert_with(|| held_by_tasks(state));
+            if let Some(held) = tasks.get(&record.name) {
+                rest.resources = rest.resources.minus(held, 1);
+            }
             let left = Left {
+                at_last: record.quota.room(&rest),
                 room,
                 promised: room,
-                exceeded: record.quota.is_exceeded(&used),
+                exceeded,
                 waits: None,
             };
             (&record.name, left)
@@ -75,7 +86,7 @@ impl<'a> Quotas<'a> {
         };
         let first = |room: &Room| room.lanes(job.each(), 1) > 0;
         let back = job.lanes_total() == 0 && !(first(&left.room) && first(&left.promised));
-        if back {
+        if back && first(&left.at_last) {
             left.waits = left.waits.max(Some(spec.priority));
         }
         back
@@ -93,11 +104,31 @@ impl<'a> Quotas<'a> {
     }
 
     /// Whether a job is to get nothing after what it has, so that its lanes come free as its tasks end: its namespace uses
-    /// more than it may, or a job of higher priority waits for the quota.
+    /// more than it may, or a job that is as urgent or more waits for the quota.
     pub fn gives_way(&self, job: &Job) -> bool {
         let left = self.0.borrow();
         let spec = job.spec();
         left.get(&spec.namespace)
-            .is_some_and(|l| l.exceeded || l.waits.is_some_and(|waits| waits > spec.priority))
+            .is_some_and(|l| l.exceeded || l.waits.is_some_and(|waits| waits >= spec.priority))
     }
+
+    /// Whether what comes free of a job's quota is kept for a more urgent one, which may need more than one lane gives back.
+    pub fn is_kept_from(&self, job: &Job) -> bool {
+        let left = self.0.borrow();
+        let spec = job.spec();
+        left.get(&spec.namespace)
+            .is_some_and(|l| l.waits > Some(spec.priority))
+    }
+}
+
+/// What tasks hold, by namespace.
+fn held_by_tasks(state: &State) -> BTreeMap<&Name, Resources> {
+    let mut all: BTreeMap<&Name, Resources> = BTreeMap::new();
+    for node in state.nodes() {
+        for job in node.lanes().keys().filter_map(|id| state.job(*id)) {
+            let held = all.entry(&job.spec().namespace).or_default();
+            *held = held.plus(&job.granted_on(node.record().no), 1);
+        }
+    }
+    all
 }

@@ -1,4 +1,4 @@
-//! What was sent ahead to wait on a node, and is called back: for another's claim, from a node that fails it, or to room elsewhere.
+//! What was sent ahead to wait on a node, and is called back: for another's claim or quota, from a node that fails it, or to room elsewhere.
 
 use std::cmp::Reverse;
 
@@ -54,6 +54,12 @@ pub(crate) fn for_room(state: &State, pool: &Pool<'_>, share: &Share<'_>) -> Vec
         needed
     });
     enough.map(|(_, node)| (share.job.id(), node)).collect()
+}
+
+/// Every node where tasks of a job wait.
+pub(crate) fn all(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
+    let nodes = waiting(state, pool, job);
+    nodes.map(|(node, _)| (job.id(), node)).collect()
 }
 
 /// How many tasks of a job wait on nodes that would give them back. Not counted while the queue has enough for any round.

@@ -54,6 +54,9 @@ impl<'a> Share<'a> {
 
     /// How many more lanes it could use.
     pub fn wants(&self) -> u32 {
+        if self.quotas.is_kept_from(self.job) {
+            return 0;
+        }
         let spec = self.job.spec();
         let all = spec.concurrency.unwrap_or(u32::MAX);
         let tasks = self.left.saturating_add(self.stranded);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::{Placement, State};
-use prism_types::{JobId, NodeId};
+use prism_types::{JobId, NodeId, Resources};
 
 use crate::claims::{Part, claim};
 use crate::pool::{Pool, Slot};
@@ -37,6 +37,9 @@ pub(crate) fn plan<'a>(
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
             recalls.extend(recalls::left_out(pool, &share));
             recalls.extend(recalls::for_room(state, pool, &share));
+            if quotas.gives_way(share.job) {
+                recalls.extend(recalls::all(state, pool, share.job));
+            }
             placements.extend(share.into_placements(pool));
         }
     }
@@ -59,7 +62,7 @@ fn plan_class<'a>(
         0 => (0, share.job.seen().rested()),
         lanes => (lanes, 0),
     });
-    let held = held_by(pool, class);
+    let held = held_by(state, pool, class);
     let many = u32::try_from(class.len()).unwrap_or(u32::MAX).max(1);
     let fair_of = |s: &Share<'_>| usable(pool, s, &held).div_ceil(many).max(1);
     let part = |s: &Share<'_>| {
@@ -92,23 +95,30 @@ fn plan_class<'a>(
     }
 }
 
-/// How many lanes the jobs of a class hold on each node.
-fn held_by(pool: &Pool<'_>, class: &[Share<'_>]) -> Vec<u32> {
+/// On each node, how many lanes the jobs of a class hold, and the room that is free or held by less urgent ones.
+fn held_by(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> Vec<(u32, Resources)> {
     let ids: BTreeSet<JobId> = class.iter().map(|s| s.job.id()).collect();
-    let of_class = |slot: &Slot<'_>| {
-        let lanes = slot.node.lanes().iter();
-        let lanes = lanes.filter(|(id, _)| ids.contains(id));
-        lanes.map(|(_, lanes)| *lanes).sum()
+    let priority = class.first().map_or(i32::MIN, |s| s.job.spec().priority);
+    let on = |slot: &Slot<'_>| {
+        let (mut held, mut room) = (0, slot.free);
+        for (id, lanes) in slot.node.lanes() {
+            if ids.contains(id) {
+                held += *lanes;
+            } else if let Some(job) = state.job(*id).filter(|job| job.spec().priority < priority) {
+                room = room.plus(&job.granted_on(slot.node.record().no), 1);
+            }
+        }
+        (held, room)
     };
-    pool.slots.iter().map(of_class).collect()
+    pool.slots.iter().map(on).collect()
 }
 
-/// How many lanes a class has where a job can run: those that are `held` there, and those of the job that the free room would hold.
-fn usable(pool: &Pool<'_>, share: &Share<'_>, held: &[u32]) -> u32 {
+/// How many lanes a class has where a job can run: those that are `held` there, and those of the job that the room would hold.
+fn usable(pool: &Pool<'_>, share: &Share<'_>, held: &[(u32, Resources)]) -> u32 {
     let need = share.need();
     let (mut taken, mut free) = (0_u32, 0_u32);
-    for (slot, held) in pool.slots.iter().zip(held) {
-        let more = need.resources.times_in(&slot.free, 100_000);
+    for (slot, (held, room)) in pool.slots.iter().zip(held) {
+        let more = need.resources.times_in(room, 100_000);
         if *held + more > 0 && need.misfit(slot.node, Some(&slot.view)).is_none() {
             taken = taken.saturating_add(*held);
             free = free.saturating_add(more);

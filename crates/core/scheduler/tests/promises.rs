@@ -208,6 +208,49 @@ fn what_waits_behind_long_tasks_comes_before_less_urgent_work() {
     assert_eq!(w.job(job).counts().of(TaskState::Completed), 96);
 }
 
+#[test]
+fn an_urgent_array_takes_every_place_that_comes_free() {
+    let mut w = World::new(2, 2);
+    let v = views(2, 16);
+    w.submit(1, array(10_000));
+    round(&mut w, &v);
+    let mut spec = array(100);
+    spec.priority = 1;
+    let urgent = w.submit(2, spec);
+    for n in [0, 1] {
+        round(&mut w, &v);
+        end_one_per_lane_on(&mut w, n, &success());
+    }
+    round(&mut w, &v);
+    assert_eq!(lanes(&w, urgent), 8);
+}
+
+#[test]
+fn within_a_quota_who_has_nothing_gets_its_turn_and_who_never_fits_holds_up_nobody() {
+    for (priority, cpu, gets) in [(1, 1_000, 1), (0, 500, 1), (1, 1_500, 0)] {
+        let mut w = World::new(2, 2);
+        let v = views(2, 16);
+        let quota = Quota {
+            cpu: Some(MilliCpu(1_000)),
+            ..Quota::default()
+        };
+        w.ok(namespace("team", quota));
+        let bulk = w.submit(1, within("team", array(10_000)));
+        round(&mut w, &v);
+        let mut spec = within("team", array(1));
+        (spec.priority, spec.resources) = (priority, cores(cpu, 256));
+        if w.run(submission(2, spec)).is_err() {
+            assert_eq!(gets, 0);
+            continue;
+        }
+        round(&mut w, &v);
+        end_one_per_lane(&mut w, 2, &success());
+        round(&mut w, &v);
+        assert_eq!(lanes(&w, job_id(2)), gets, "{priority} {cpu}");
+        assert!(gets > 0 || lanes(&w, bulk) == 2);
+    }
+}
+
 /// Node 0 has one long task and room beside it, and node 1 is full of short ones.
 fn long_and_short() -> (World, Views) {
     let mut w = World::new(2, 2);

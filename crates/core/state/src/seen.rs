@@ -45,13 +45,21 @@ impl PartialEq for Seen {
 impl Seen {
     /// A task of the job is somewhere else from now on.
     pub(crate) fn note(&mut self, index: u32, old: Cell, new: Cell) {
+        if old.state.is_final() && !new.state.is_final() {
+            // Who asks for another try may have mended the cause.
+            self.ended.clear();
+        }
         let Some(no) = old.placed_on() else {
             if new.state.is_final() {
                 self.failed_on.remove(&index);
             }
             return;
         };
-        let is_failure = !matches!(new.reason, Some(Reason::Lost | Reason::Cancelled));
+        // A task's limit of memory is the same on every node.
+        let is_failure = !matches!(
+            new.reason,
+            Some(Reason::Lost | Reason::Cancelled | Reason::OutOfMemory)
+        );
         match new.state {
             TaskState::Completed => self.ended.entry(no).or_default().completed += 1,
             TaskState::Failed | TaskState::Retrying if is_failure => {
@@ -162,5 +170,8 @@ mod tests {
             seen.note(index, old, old.ended(TaskState::Completed, None));
         }
         assert_eq!(seen.only_fails_on(bad, true), Some(4));
+        let failed = old.ended(TaskState::Failed, Some(Reason::ExitCode));
+        seen.note(4, failed, failed.renewed());
+        assert_eq!(seen.only_fails_on(bad, true), None, "a retry begins anew");
     }
 }

@@ -109,7 +109,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
 async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<(), Failure> {
     let counts = server.client().jobs().get(job).await?.counts;
     // A table without rows says why by itself.
-    let from = u32::from(out.format == Format::Table);
+    let from = u64::from(out.format == Format::Table);
     if (from..counts.total).contains(&counts.done()) {
         out.note(&format!(
             "only {} of {} tasks are over; --follow waits for the rest",

@@ -207,11 +207,12 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
         spec: spec(true),
         blobs: Vec::new(),
     })));
-    say(ToWorker::Assign {
+    let assign = |index| ToWorker::Assign {
         job,
         lanes: 1,
-        tasks: vec![assigned(0)],
-    });
+        tasks: vec![assigned(index)],
+    };
+    say(assign(0));
     let first = asked(&mut control).await;
     let second = asked(&mut control).await;
     assert!(second >= first, "it goes on asking");
@@ -241,11 +242,7 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
     let before = script.renewed.lock().unwrap().len();
     say(ToWorker::Renewed { sent: third + 1 });
     // Its return shows that the answer before it was taken in.
-    say(ToWorker::Assign {
-        job,
-        lanes: 1,
-        tasks: vec![assigned(1)],
-    });
+    say(assign(1));
     say(ToWorker::Recall(job));
     while !matches!(
         control.from_worker.recv().await.unwrap(),

@@ -141,7 +141,8 @@ pub struct Launch {
     /// [`readers_file`] there says that somebody still wants is not dropped.
     pub logs: PathBuf,
     /// Of a task: at most so many tasks of its job run at once, and more wait in the order in which they came, so that the next
-    /// one begins without a round trip. 0: it begins at once. The number given last holds for the job.
+    /// one begins without a round trip. 0: it begins at once. The number given last holds for the job. Those that wait long
+    /// come back: [`RunEvent::Returned`].
     pub lanes: u32,
     /// It is not to live beyond this moment, unless [`Runtime::renew`] moves it: the runtime kills it then with cause
     /// `lease_expired`, whether or not whoever asked for it still lives. `None`: no such moment.

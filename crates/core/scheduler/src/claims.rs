@@ -46,7 +46,7 @@ pub(crate) fn claim<'a>(
     mut lacks: u32,
 ) {
     let need = share.need();
-    let waited = state.time().since(share.job.seen().served());
+    let waited = state.time().since(share.job.seen().waits_since());
     let short = Some(Millis(waited.0 / SHORTER)).filter(|short| *short >= SHORT_MIN);
     let could = |(n, slot): (usize, &Slot<'a>), all: bool| {
         if slot.claimed.is_some() || need.misfit(slot.node, Some(&slot.view)).is_some() {

@@ -60,7 +60,7 @@ pub fn explain_job(
     if state.is_queued(job) {
         name_claims(
             state,
-            &crate::round(state, views, config).1,
+            &crate::claimants(state, views, config),
             job,
             &mut nodes,
         );

@@ -49,24 +49,36 @@ pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
 ///
 /// Costs the number of nodes once, and then what it places; a task's cost does not grow with nodes or with the job.
 pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Plan {
-    round(state, views, config).0
+    round(state, views, config, |plan, _| plan)
 }
 
-/// A plan, and who has a claim to which node in it.
-fn round(
+/// Who has a claim to which node in the plan that would be made now.
+fn claimants(
     state: &State,
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
-) -> (Plan, BTreeMap<NodeId, JobId>) {
+) -> BTreeMap<NodeId, JobId> {
+    let claim = |slot: &pool::Slot<'_>| Some((slot.node.record().id, slot.claimed?));
+    round(state, views, config, |_, pool| {
+        pool.slots.iter().filter_map(claim).collect()
+    })
+}
+
+/// Plans, and lets `read` take what it needs of the plan and of the nodes as it leaves them.
+fn round<T>(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+    read: impl FnOnce(Plan, &pool::Pool<'_>) -> T,
+) -> T {
     let mut pool = pool::Pool::new(state, views, config);
     let quotas = quota::Quotas::new(state);
     let sandboxes = sandboxes::plan(state, &mut pool, &quotas, config);
     let (placements, recalls) = tasks::plan(state, &mut pool, &quotas, config);
-    let claim = |slot: &pool::Slot<'_>| Some((slot.node.record().id, slot.claimed?));
     let plan = Plan {
         placements,
         sandboxes,
         recalls,
     };
-    (plan, pool.slots.iter().filter_map(claim).collect())
+    read(plan, &pool)
 }

@@ -81,8 +81,6 @@ impl<'a> Need<'a> {
 
 pub(crate) struct Pool<'a> {
     pub slots: Vec<Slot<'a>>,
-    /// Most tasks that the round places.
-    pub tasks_max: u32,
     views: &'a BTreeMap<NodeId, NodeView>,
     by_no: BTreeMap<NodeNo, usize>,
     /// Slots by free processor time at the start of the round, least first.
@@ -141,7 +139,6 @@ impl<'a> Pool<'a> {
         by_cpu.sort_unstable();
         Self {
             slots,
-            tasks_max: config.tasks_max,
             views,
             by_no,
             by_cpu,

@@ -83,7 +83,7 @@ impl<'a> Lines<'a> {
             let Some(job) = self.state.job(id).filter(|_| !class.contains(&id)) else {
                 continue;
             };
-            if quotas.holds_back(job) {
+            if quotas.holds_back(self.state, job) {
                 continue;
             }
             let has_room = *line

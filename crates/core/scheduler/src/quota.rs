@@ -15,8 +15,8 @@ struct Left {
     promised: Room,
     /// More is in use than allowed: what runs goes on, and nothing follows it.
     exceeded: bool,
-    /// What there is once its tasks have ended.
-    at_last: Room,
+    /// What there is once its tasks have ended; reckoned when a job is held back.
+    without_tasks: Option<Room>,
     /// The highest priority of a job that only the quota keeps from having anything until then.
     waits: Option<i32>,
 }
@@ -27,21 +27,13 @@ pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, Left>>);
 impl<'a> Quotas<'a> {
     pub fn new(state: &'a State) -> Self {
         let limited = state.namespaces().filter(|(r, _)| !r.quota.is_unlimited());
-        let mut tasks = None;
         let left = limited.map(|(record, used)| {
             let room = record.quota.room(&used);
-            let exceeded = record.quota.is_exceeded(&used);
-            let mut rest = used;
-            rest.instances = 0;
-            let tasks = tasks.get_or_insert_with(|| held_by_tasks(state));
-            if let Some(held) = tasks.get(&record.name) {
-                rest.resources = rest.resources.minus(held, 1);
-            }
             let left = Left {
-                at_last: record.quota.room(&rest),
                 room,
                 promised: room,
-                exceeded,
+                exceeded: record.quota.is_exceeded(&used),
+                without_tasks: None,
                 waits: None,
             };
             (&record.name, left)
@@ -78,7 +70,7 @@ impl<'a> Quotas<'a> {
     }
 
     /// Whether a job has nothing, and may have nothing by its quota alone. Remembers that it waits.
-    pub fn holds_back(&self, job: &Job) -> bool {
+    pub fn holds_back(&self, state: &State, job: &Job) -> bool {
         let mut left = self.0.borrow_mut();
         let spec = job.spec();
         let Some(left) = left.get_mut(&spec.namespace) else {
@@ -86,7 +78,8 @@ impl<'a> Quotas<'a> {
         };
         let first = |room: &Room| room.lanes(job.each(), 1) > 0;
         let back = job.lanes_total() == 0 && !(first(&left.room) && first(&left.promised));
-        if back && first(&left.at_last) {
+        let reckon = || room_without_tasks(state, &spec.namespace).unwrap_or(left.room);
+        if back && first(left.without_tasks.get_or_insert_with(reckon)) {
             left.waits = left.waits.max(Some(spec.priority));
         }
         back
@@ -121,14 +114,15 @@ impl<'a> Quotas<'a> {
     }
 }
 
-/// What tasks hold, by namespace.
-fn held_by_tasks(state: &State) -> BTreeMap<&Name, Resources> {
-    let mut all: BTreeMap<&Name, Resources> = BTreeMap::new();
+/// What a namespace's quota leaves beside its sandboxes.
+fn room_without_tasks(state: &State, namespace: &Name) -> Option<Room> {
+    let mut used = state.usage(namespace);
+    used.instances = 0;
     for node in state.nodes() {
-        for job in node.lanes().keys().filter_map(|id| state.job(*id)) {
-            let held = all.entry(&job.spec().namespace).or_default();
-            *held = held.plus(&job.granted_on(node.record().no), 1);
+        let jobs = node.lanes().keys().filter_map(|id| state.job(*id));
+        for job in jobs.filter(|job| job.spec().namespace == *namespace) {
+            used.resources = used.resources.minus(&job.granted_on(node.record().no), 1);
         }
     }
-    all
+    Some(state.namespace(namespace)?.quota.room(&used))
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use prism_state::{Job, State};
 use prism_types::{JobId, NodeId, TaskState};
 
-use crate::pool::{Pool, Slot};
+use crate::pool::{Need, Pool, Slot};
 use crate::share::Share;
 
 /// Tasks of others that wait on the nodes that a job has claimed.
@@ -25,24 +25,23 @@ pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec
 }
 
 /// Nodes where tasks of a job wait although it has come to be left out there.
-pub(crate) fn left_out(pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
-    let need = share.need();
-    let lanes = share.job.lanes().iter();
-    let slots = lanes.filter_map(|(no, lanes)| Some((&pool.slots[pool.slot_of(*no)?], *lanes)));
-    let waits = slots.filter(|(slot, lanes)| share.job.placed_on(slot.node.record().no) > *lanes);
-    let out = waits.filter(|(slot, _)| need.misfit(slot.node, Some(&slot.view)).is_some());
-    out.map(|(slot, _)| (share.job.id(), slot.node.record().id))
-        .collect()
+pub(crate) fn left_out(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
+    let need = Need::of(job);
+    let is_out = |(_, node): &(JobId, NodeId)| {
+        let slot = slot_of(state, pool, *node).map(|slot| &pool.slots[slot]);
+        slot.is_some_and(|slot| need.misfit(slot.node, Some(&slot.view)).is_some())
+    };
+    all(state, pool, job).into_iter().filter(is_out).collect()
 }
 
 /// Nodes where most tasks of a job wait, as many as fill the room that this round has kept for them.
 pub(crate) fn for_room(state: &State, pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
-    let mut lacks = share.kept;
+    let mut lacks = share.reserved;
     if lacks == 0 {
         return Vec::new();
     }
     let now = |(node, before): (NodeId, u32)| {
-        let slot = state.node(node).and_then(|n| pool.slot_of(n.record().no));
+        let slot = slot_of(state, pool, node);
         let waiting = slot.map_or(before, |slot| share.waiting_on(pool, slot));
         (waiting > 0).then_some((Reverse(waiting), node))
     };
@@ -62,10 +61,10 @@ pub(crate) fn all(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, Node
     nodes.map(|(node, _)| (job.id(), node)).collect()
 }
 
-/// How many tasks of a job wait on nodes that would give them back. Not counted while the queue has enough for any round.
+/// How many tasks of a job wait on nodes that would give them back.
 pub(crate) fn stranded(state: &State, pool: &Pool<'_>, job: &Job) -> u32 {
     let not_begun = job.counts().of(TaskState::Assigned);
-    if not_begun == 0 || job.ready_len() >= pool.tasks_max {
+    if not_begun == 0 {
         return 0;
     }
     let waiting = waiting(state, pool, job).map(|(_, tasks)| tasks);
@@ -79,4 +78,8 @@ fn waiting(state: &State, pool: &Pool<'_>, job: &Job) -> impl Iterator<Item = (N
         let node = state.node_id(*no).filter(|id| pool.is_connected(*id))?;
         Some((node, waiting))
     })
+}
+
+fn slot_of(state: &State, pool: &Pool<'_>, node: NodeId) -> Option<usize> {
+    pool.slot_of(state.node(node)?.record().no)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Share<'a> {
     /// Tasks that wait on nodes, for which there is no lane yet.
     stranded: u32,
     /// Lanes that are kept free for such tasks until they are back.
-    pub kept: u32,
+    pub reserved: u32,
     /// Tasks it may run at once, this round's included.
     pub lanes: u32,
     /// Lanes (in all) and tasks by slot.
@@ -38,7 +38,7 @@ impl<'a> Share<'a> {
             again: false,
             left: job.ready_len(),
             stranded,
-            kept: 0,
+            reserved: 0,
             lanes: job.lanes_total(),
             given: BTreeMap::new(),
         }
@@ -78,7 +78,7 @@ impl<'a> Share<'a> {
         before.saturating_add(u32::try_from(given).unwrap_or(u32::MAX))
     }
 
-    /// Gives it `lanes` more lanes on a slot, with a task for each that has none yet. When the queue has run out, the room is kept for
+    /// Gives it up to `offered` more lanes on a slot, with a task for each that has none yet. When the queue has run out, the room is kept for
     /// tasks that wait elsewhere.
     pub fn widen(&mut self, pool: &mut Pool<'_>, slot: usize, offered: u32) -> u32 {
         let now = self.lanes_on(pool, slot);
@@ -88,19 +88,19 @@ impl<'a> Share<'a> {
         // A lane without a task is refused, so never ask for one.
         let lanes = offered.min((placed + tasks).saturating_sub(now));
         self.stranded = self.stranded.saturating_sub(lanes.saturating_sub(tasks));
-        let kept = match self.left {
+        let reserved = match self.left {
             0 => (offered - lanes).min(self.stranded),
             _ => 0,
         };
-        self.stranded -= kept;
-        self.kept += kept;
+        self.stranded -= reserved;
+        self.reserved += reserved;
         let resources = *self.resources();
         let target = &mut pool.slots[slot];
-        target.free = target.free.minus(&resources, lanes + kept);
+        target.free = target.free.minus(&resources, lanes + reserved);
         target.lanes += lanes;
-        self.lanes += lanes + kept;
+        self.lanes += lanes + reserved;
         let namespace = &self.job.spec().namespace;
-        self.quotas.take(namespace, &resources, lanes + kept);
+        self.quotas.take(namespace, &resources, lanes + reserved);
         let entry = self.given.entry(slot).or_insert((now, Vec::new()));
         entry.0 = now + lanes;
         tasks

@@ -35,7 +35,7 @@ pub(crate) fn plan<'a>(
         plan_class(state, pool, quotas, &mut class, &mut left);
         for share in class {
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
-            recalls.extend(recalls::left_out(pool, &share));
+            recalls.extend(recalls::left_out(state, pool, share.job));
             recalls.extend(recalls::for_room(state, pool, &share));
             if quotas.gives_way(share.job) {
                 recalls.extend(recalls::all(state, pool, share.job));

@@ -25,7 +25,7 @@ impl State {
 
     /// Tells when the changes that follow happen. It helps to plan only: nothing that is decided or stored depends on it.
     pub fn set_time(&mut self, now: TimeMs) {
-        self.index.counters.now = now;
+        self.index.clock.now = now;
     }
 
     fn apply_one(&mut self, change: &Change) {
@@ -216,7 +216,7 @@ impl State {
         }
         let alike = self.index.queued_alike.entry(Shape::of(job));
         if waits {
-            job.seen.served = self.index.counters.now;
+            job.seen.waits_since = self.index.clock.now;
             self.index.queue.insert(entry);
             alike.or_default().insert(entry);
         } else {
@@ -240,8 +240,7 @@ impl State {
         for (index, (old, new)) in (start..).zip(old.iter().zip(&new)) {
             if old != new {
                 job.seen.note(index, *old, *new);
-                let now = self.index.counters.now;
-                job.seen.note_run(index, *old, *new, now);
+                job.seen.note_run(index, *old, *new, self.index.clock.now);
                 move_cell(job, &mut self.index.due, index, *old, *new);
                 move_place(
                     job,
@@ -265,11 +264,11 @@ impl State {
         let before = job.lanes.remove(&no).unwrap_or(0);
         job.lanes_total = job.lanes_total - before + lanes;
         if job.lanes_total == 0 {
-            self.index.counters.turns += 1;
-            job.seen.rested = self.index.counters.turns;
+            self.index.clock.turns += 1;
+            job.seen.rested = self.index.clock.turns;
         }
         if lanes > before || job.lanes_total == 0 {
-            job.seen.served = self.index.counters.now;
+            job.seen.waits_since = self.index.clock.now;
         }
         if lanes > 0 {
             job.lanes.insert(no, lanes);

@@ -24,8 +24,8 @@ struct Ended {
 pub struct Seen {
     /// Grows from job to job: who gave up its last lane later has a larger one. 0: it has not.
     pub(crate) rested: u64,
-    /// When it came into the queue, or got another lane.
-    pub(crate) served: TimeMs,
+    /// When it came into the queue, got another lane, or gave up its last.
+    pub(crate) waits_since: TimeMs,
     /// When its running tasks began, by their number and by their node.
     began: BTreeMap<u32, TimeMs>,
     running: BTreeSet<(NodeNo, TimeMs, u32)>,
@@ -98,8 +98,8 @@ impl Seen {
     }
 
     /// Since when it has got no more lanes.
-    pub fn served(&self) -> TimeMs {
-        self.served
+    pub fn waits_since(&self) -> TimeMs {
+        self.waits_since
     }
 
     /// How many of its `lanes` on a node are likely to be taken for longer than `long`: those whose task has run as long already, and

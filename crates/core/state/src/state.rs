@@ -62,16 +62,16 @@ impl Shape {
     }
 }
 
-/// What a leader counts by, for [`crate::Seen`].
+/// What a leader tells the order and age of things by; see [`crate::Seen`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct LeaderClock {
     /// How often a job gave up its last lane, since it began.
     pub turns: u64,
     /// The time of its round.
     pub now: TimeMs,
 }
 
-impl PartialEq for Counters {
+impl PartialEq for LeaderClock {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
@@ -114,7 +114,7 @@ pub(crate) struct Index {
     pub join_token_timer: BTreeSet<(TimeMs, TokenId)>,
     pub member_by_name: BTreeMap<Name, NodeId>,
     pub key_timer: BTreeSet<(TimeMs, Arc<str>)>,
-    pub counters: Counters,
+    pub clock: LeaderClock,
     /// Digests of file contents that are stored.
     pub blobs: BTreeSet<Arc<str>>,
 }

@@ -151,7 +151,7 @@ impl State {
 
     /// What [`State::set_time`] was told last.
     pub fn time(&self) -> TimeMs {
-        self.index.counters.now
+        self.index.clock.now
     }
 
     /// Open jobs that have tasks to place, or tasks that wait on nodes: highest priority first, then oldest.

@@ -26,7 +26,7 @@ struct JobQueue {
     running: BTreeSet<TaskRef>,
     waiting: VecDeque<AssignedTask>,
     /// Since the runtime returned some: how many have finished since the last measure. None is given ahead before they are short again.
-    slow: Option<u32>,
+    finished_while_slow: Option<u32>,
 }
 
 /// The node's queue.
@@ -69,7 +69,11 @@ impl Queue {
             if q.waiting.is_empty() || !may(job) {
                 continue;
             }
-            let ahead = if q.slow.is_some() { 0 } else { ahead };
+            let ahead = if q.finished_while_slow.is_some() {
+                0
+            } else {
+                ahead
+            };
             let room = if q.lanes == 0 {
                 0
             } else {
@@ -100,22 +104,27 @@ impl Queue {
 
     /// A running task is over. False if it was not known to run.
     pub(crate) fn over(&mut self, task: TaskRef) -> bool {
-        let known = self.leave(task, |slow| slow.map(|finished| finished + 1));
+        if let Some(q) = self.jobs.get_mut(&task.job) {
+            q.finished_while_slow = q.finished_while_slow.map(|n| n + 1);
+        }
+        let known = self.remove_running(task);
         self.finished += u32::from(known);
         known
     }
 
     /// The runtime has returned a task that was given ahead. False if it was not known to be there.
     pub(crate) fn returned(&mut self, task: TaskRef) -> bool {
-        self.leave(task, |_| Some(0))
+        if let Some(q) = self.jobs.get_mut(&task.job) {
+            q.finished_while_slow = Some(0);
+        }
+        self.remove_running(task)
     }
 
-    fn leave(&mut self, task: TaskRef, slow: impl Fn(Option<u32>) -> Option<u32>) -> bool {
+    fn remove_running(&mut self, task: TaskRef) -> bool {
         let Some(q) = self.jobs.get_mut(&task.job) else {
             return false;
         };
         let known = q.running.remove(&task);
-        q.slow = slow(q.slow);
         if q.running.is_empty() && q.waiting.is_empty() {
             self.jobs.remove(&task.job);
         }
@@ -220,7 +229,7 @@ impl Queue {
         self.finished = 0;
         for q in self.jobs.values_mut() {
             let is_slow = |finished: &u32| f64::from(*finished) / seconds * AHEAD_SECONDS < 1.0;
-            q.slow = q.slow.filter(is_slow).map(|_| 0);
+            q.finished_while_slow = q.finished_while_slow.filter(is_slow).map(|_| 0);
         }
         // Follows a rise at once and a fall slowly: an empty buffer costs more than a long one.
         self.rate = if now > self.rate {

@@ -196,7 +196,7 @@ impl Supervisor {
         }
     }
 
-    /// Looks at what is over before it is told: `None` if it never began, for want of something, and is to begin later.
+    /// Looks at what is over before it is told: `None` if it never began, and is to begin later or goes back to the daemon.
     pub(super) fn begins_later(&mut self, mut over: Observed) -> Option<Observed> {
         let asked = self.shortage.asked.remove(&over.id);
         if matches!(asked, Some(Asked::Returned)) {

@@ -348,16 +348,7 @@ pub fn tasks_of_many_are_heard_of() {
     for (n, isolation) in [(1, Sandboxed), (2, Plain)] {
         let script =
             "trap 'exit 7' TERM; head -c 1000000 /dev/zero; echo end; while :; do sleep 0.01; done";
-        let task = |index: u32, script: &str| {
-            let mut launch = node.task(&format!("many-{n}-{index}"), isolation, script);
-            launch.id = RunId::task(TaskRef {
-                job: JobId::new(1, n),
-                index,
-                attempt: 1,
-            });
-            launch.lanes = 1;
-            launch
-        };
+        let task = |index, script| in_one_lane(&node, ("many", n), index, isolation, script);
         let tasks = [task(0, script), task(1, "true"), task(2, "exit 3")];
         let ids = tasks.each_ref().map(|launch| launch.id.clone());
         node.rt().launch(tasks.to_vec()).unwrap();
@@ -380,6 +371,24 @@ pub fn tasks_of_many_are_heard_of() {
             assert_eq!(told, ["started", "exited"], "{run}");
         }
     }
+}
+
+/// A task of job `n`, which has one lane; its output is under `NAME-n-index`.
+fn in_one_lane(
+    node: &Node,
+    (name, n): (&str, u128),
+    index: u32,
+    isolation: prism_runtime::Isolation,
+    script: &str,
+) -> prism_runtime::Launch {
+    let mut launch = node.task(&format!("{name}-{n}-{index}"), isolation, script);
+    launch.id = RunId::task(TaskRef {
+        job: JobId::new(1, n),
+        index,
+        attempt: 1,
+    });
+    launch.lanes = 1;
+    launch
 }
 
 /// How a task ends that is launched again as often as it is returned.
@@ -408,16 +417,7 @@ fn end_of(node: &Node, task: &prism_runtime::Launch) -> prism_types::RunReport {
 pub fn tasks_behind_a_long_one_are_returned() {
     let node = Node::new();
     for (n, isolation) in [(1, Sandboxed), (2, Plain)] {
-        let task = |index: u32, script: &str| {
-            let mut launch = node.task(&format!("behind-{n}-{index}"), isolation, script);
-            launch.id = RunId::task(TaskRef {
-                job: JobId::new(1, n),
-                index,
-                attempt: 1,
-            });
-            launch.lanes = 1;
-            launch
-        };
+        let task = |index, script| in_one_lane(&node, ("behind", n), index, isolation, script);
         let tasks = [
             task(0, "sleep 600"),
             task(1, "echo once"),

@@ -255,7 +255,7 @@ fn simulated(random: &mut Random, calls: u32) -> Vec<Span<Call>> {
 
 #[test]
 fn long_histories_are_decided_and_what_is_planted_in_them_is_found() {
-    // Seeded: one history in some thousands takes more steps than these.
+    // Seeded: now and then a history takes more steps than these.
     let mut random = Random::of("planted", 1);
     for _ in 0..20 {
         let mut history = simulated(&mut random, 240);

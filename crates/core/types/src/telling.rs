@@ -23,6 +23,11 @@ pub fn telling_line(text: &str) -> &str {
     };
     tools::told(&said)
         .or_else(usage)
+        .or_else(|| {
+            said.iter()
+                .copied()
+                .rfind(|line| beside::is_bare_stop(line))
+        })
         .or_else(warning)
         .or_else(words)
         .or(said.last().copied())
@@ -85,6 +90,10 @@ fn words_of(text: &str) -> String {
         };
     }
     let is_own = |line: &&&str| !beside::is_beside(line) && !tools::is_of_another(line);
+    // What follows a rank's error is `torchrun`'s summary.
+    if after.iter().any(|line| line.contains("ChildFailedError")) {
+        return words;
+    }
     match after.iter().rfind(is_own) {
         Some(last) => format!("{words}; then: {last}"),
         None => match cause_before(before, told, is_traced) {

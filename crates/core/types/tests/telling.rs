@@ -415,7 +415,24 @@ fn a_traceback_is_read_behind_the_name_of_its_process() {
         let own = format!(
             "{of}Traceback (most recent call last):\n{of}  File \"t.py\", line 3\n{of}ValueError: labels\n"
         );
-        let launcher = "failed (exitcode: 1)\nTraceback (most recent call last):\n  File \"run.py\", line 1\nChildFailedError:\n";
-        assert_eq!(telling_line(&(own + launcher)), "ValueError: labels");
+        let launcher = "failed (exitcode: 1)\nTraceback (most recent call last):\n  File \"run.py\", line 1\nChildFailedError:\n[0]:\n";
+        assert_eq!(telling_words(&(own + launcher)), "ValueError: labels");
     }
+}
+
+#[test]
+fn what_fortran_said_before_it_stopped_is_told() {
+    let error = "cannot open mesh.dat";
+    for stop in [
+        "STOP 2",
+        "ERROR STOP \n\nError termination. Backtrace:\n#0  0x7f in ???",
+    ] {
+        assert_eq!(
+            telling_words(&format!(" step 1\n {error}\n{stop}\n")),
+            error
+        );
+        let printed = error_in_output(stop, || format!(" step 1\n {error}\n"));
+        assert_eq!(printed.as_deref(), Some(error));
+    }
+    assert_eq!(telling_words("STOP 2\n"), "STOP 2");
 }

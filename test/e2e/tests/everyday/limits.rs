@@ -161,3 +161,16 @@ prismctl job logs sim --follow | grep -m 1 asked
 prismctl job cancel sim; ends 1 prismctl job wait sim
 same "$(prismctl job logs sim)" asked; prismctl explain sim.0 | grep 'end of its grace'"#);
 }
+
+#[test]
+fn another_command_without_a_name_leaves_a_list_its_finished_tasks() {
+    Server::start_with(&["--allow-plain"]).bash(
+        r#"for where in --local ''; do
+rm -rf v; mkdir v; touch v/0 v/2
+run() { prismctl run $where --array 3 --volume v -- "echo >> v/ran; test -e v/{index} # $where"; }
+ends 3 run
+prismctl run $where --volume v -- touch v/1
+run; same "$(wc -l < v/ran)" 4
+done"#,
+    );
+}

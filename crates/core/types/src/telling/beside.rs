@@ -34,6 +34,7 @@ const BEGIN: &[&str] = &[
     "Compilation failed in ",
     "Stack trace:",
     "Error termination. ",
+    "Note: The following floating-point exceptions",
     "Backtrace for this error:",
     "Image              PC ",
     "Default GSL error handler",
@@ -120,6 +121,7 @@ pub(super) fn is_beside(line: &str) -> bool {
         || ["To ignore ", "To fix ", "To avoid "]
             .iter()
             .any(|advice| line.starts_with(advice))
+        || is_bare_stop(line)
         || is_heading(line)
         || is_trace(line)
         || is_source(line)
@@ -136,6 +138,12 @@ pub(super) fn is_beside(line: &str) -> bool {
 pub(super) fn is_usage(line: &str) -> bool {
     let begin = line.get(.."usage:".len());
     begin.is_some_and(|begin| begin.eq_ignore_ascii_case("usage:"))
+}
+
+/// The end of a program in Fortran, with a number at most.
+pub(super) fn is_bare_stop(line: &str) -> bool {
+    let words = line.trim_end_matches(|c: char| c.is_ascii_digit() || c == ' ');
+    ["STOP", "ERROR STOP", "Program aborted. Backtrace:"].contains(&words)
 }
 
 /// Where to read more: `Try 'sort --help' for more information.`

@@ -1,6 +1,6 @@
 //! Where in their last words the tools that people know name the error.
 
-use super::beside::{is_beside, is_usage};
+use super::beside::{is_bare_stop, is_beside, is_usage};
 use super::marks;
 
 /// What Python says of another program that failed and has said why itself.
@@ -43,6 +43,7 @@ pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .or_else(|| failed_test(lines))
         .or_else(|| json(lines))
         .or_else(|| perl(lines))
+        .or_else(|| fortran(lines))
         .or_else(|| ffmpeg(lines))
         .or_else(|| bzip2(lines))
         .or_else(|| open_mpi(lines))
@@ -264,6 +265,17 @@ fn perl<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .iter()
         .copied()
         .find(|line| line.contains(&place))
+}
+
+/// Fortran begins what a program prints with one blank, and then says only that it has stopped.
+fn fortran<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
+    let stop = last_at(lines, is_bare_stop)?;
+    let said = lines[..stop].iter().rev().take(marks::CHATTER_MAX);
+    let mut own = said
+        .map(|line| line.strip_prefix(' ').unwrap_or(line))
+        .filter(|line| !is_beside(line));
+    let last = own.clone().next();
+    own.find(|line| marks::complains(line)).or(last)
 }
 
 /// FFmpeg: the part that failed says why, and then each that called it says that it failed too.

@@ -36,6 +36,8 @@ pub use what::WhatArgs;
 /// Told to who gives work a `--timeout`.
 pub const NO_TIME_LIMIT: &str = "--timeout is how long to wait for an answer of the server; the time of a task is limited with --time-limit";
 
+/// The name of a command that is given none.
+pub const UNNAMED: &str = "command";
 /// Label by which `run` finds its runs again.
 pub const RUN_LABEL: &str = "prism-run-digest";
 /// The same without its limits.

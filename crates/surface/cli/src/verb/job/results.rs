@@ -45,9 +45,7 @@ const SHORT: usize = 10;
 /// What the server says, or when the output cannot be written.
 pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     let state = args.state.as_ref().map(|s| s.to_uppercase());
-    if !args.follow {
-        note_rest(&args.job, server, out).await?;
-    }
+    let had_none = !args.follow && note_rest(&args.job, server, out).await? == 0;
     if out.format == Format::Csv {
         return csv(&args.job, state.as_deref(), args.follow, server, out).await;
     }
@@ -91,7 +89,10 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     match out.format {
         Format::Json => out.print(if first { "[]\n" } else { "\n]\n" })?,
         Format::Table if first && state.is_some() => {
-            out.note(&format!("no task is {}", state.unwrap_or_default()));
+            out.note(&format!(
+                "no task is {}",
+                state.as_deref().unwrap_or_default()
+            ));
         }
         Format::Table if first => match unfinished(&args.job, server).await {
             Some(why) => out.note(&format!("there are no results yet: {why}")),
@@ -108,6 +109,9 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
         }
         _ => {}
     }
+    if had_none && !first && state.is_none() && out.format == Format::Table {
+        out.note("the job was not over when this began: rows may be missing");
+    }
     gaps.tell(&args.job, out);
     if lacks_lines {
         out.note(&format!("tasks without a result printed no JSON object; what they did print: prismctl job logs {} --all", args.job));
@@ -115,8 +119,8 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     Ok(Exit::Ok)
 }
 
-/// Says so where some tasks have results and others are still to come.
-async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<(), Failure> {
+/// Says so where some tasks have results and others are still to come. Answers how many are over.
+async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<u64, Failure> {
     let view = server.client().jobs().get(job).await?;
     if view.status.is_final() {
         crate::verb::run::note_unseen(&serde_json::json!(view), false);
@@ -136,7 +140,7 @@ async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<(), Failure>
             super::or_follow(server)
         ));
     }
-    Ok(())
+    Ok(counts.done())
 }
 
 /// How a job stands that is not over.

@@ -120,7 +120,7 @@ impl WhatArgs {
         let submission = match &self.file {
             None => {
                 let mut job = self.fields()?;
-                job.insert("job".into(), json!("command"));
+                job.insert("job".into(), json!(super::UNNAMED));
                 job.insert("command".into(), command_field(&self.command));
                 spec_file::inline(&Value::Object(job), Path::new("."))?
             }

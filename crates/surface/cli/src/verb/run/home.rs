@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prism_faults::point;
-use prism_types::{Fault, Name};
+use prism_types::{Fault, Name, TimeMs};
 use serde_json::Value;
 
 use crate::dirs;
@@ -61,7 +61,20 @@ impl Home {
         read_view(&self.dir.join("view.json"))
     }
 
-    /// The same of an earlier one, if this is its id.
+    /// When that was.
+    pub(super) fn viewed(&self) -> Option<TimeMs> {
+        let when = self
+            .dir
+            .join("view.json")
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()?;
+        let since = when.duration_since(std::time::UNIX_EPOCH).ok()?;
+        since.as_millis().try_into().ok().map(TimeMs)
+    }
+
+    /// [`Home::view`] of an earlier one, if this is its id.
     pub fn view_of(&self, job: &str) -> Option<Value> {
         match self.has_run(job) {
             true => read_view(&self.dir.join(EARLIER).join(job)),

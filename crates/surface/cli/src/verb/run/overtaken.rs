@@ -7,7 +7,7 @@ use prism_spec::{IsolationSpec, JobSpec, limits};
 
 use super::home::Home;
 use crate::server::{Server, typed};
-use crate::verb::job::{RUN_LABEL, WORK_LABEL, WRITES_LABEL};
+use crate::verb::job::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 
 /// The label by which earlier runs see whether this one may have written over their files, if it has room beside so many `others`. A run
 /// without it may have written anywhere.
@@ -39,9 +39,11 @@ pub(super) fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Op
         return None;
     }
     let work = run.labels.get(WORK_LABEL);
+    let here = others.iter().find(|other| other.id == run.id);
+    let end = run.finished.or(here.and_then(|run| run.finished));
     others.iter().find(|other| {
         // Those that ran side by side were meant to.
-        let is_later = other.id > run.id && run.finished.is_none_or(|end| other.created >= end);
+        let is_later = other.id > run.id && end.is_none_or(|end| other.created >= end);
         let is_same = work.is_some() && other.labels.get(WORK_LABEL) == work;
         // What `job submit` made has no label, and is told by its shape.
         let is_alike = !other.labels.contains_key(RUN_LABEL)
@@ -49,7 +51,11 @@ pub(super) fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Op
         let top = other.labels.get(WRITES_LABEL);
         let top = Path::new(top.map_or("/", String::as_str));
         let writes = written(file).any(|path| path.starts_with(top) || top.starts_with(path));
+        // Commands without a name have one in common, and may have nothing else.
+        let is_related =
+            run.name != UNNAMED || (other.kind, other.counts.total) == (run.kind, run.counts.total);
         is_later
+            && is_related
             && other.namespace == run.namespace
             && other.counts.completed > 0
             && (writes || is_same || is_alike)
@@ -83,9 +89,17 @@ pub(super) async fn keep_of_server(server: &Server, file: &JobSpec, id: &str) ->
 /// The runs of a name that were made without a server, and the last that was watched on one.
 pub(super) fn runs_here(file: &JobSpec) -> Vec<JobView> {
     let homes = Home::all_of_job(file.name.as_str());
+    let last = |home: &Home| {
+        let mut view = home.view()?;
+        // One that was interrupted ended when it was last seen.
+        if view["finished"].is_null() {
+            view["finished"] = serde_json::json!(home.viewed());
+        }
+        Some(view)
+    };
     let views = homes
         .iter()
-        .flat_map(|home| home.view().into_iter().chain(home.earlier_views()));
+        .flat_map(|home| last(home).into_iter().chain(home.earlier_views()));
     let of_server = file_of_server(file).and_then(|path| super::home::read_view(&path));
     views
         .chain(of_server)

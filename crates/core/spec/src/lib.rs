@@ -62,7 +62,7 @@ pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
 pub use script::is_of_windows;
 pub use search::{Chooser, Chosen, Condition, Hyperband, Keep, Method, Plan, Population};
-pub use stdin::too_large;
+pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use crate::contents::digest;
 use crate::draft::Submission;
-use crate::job::{FileSpec, Work};
-use crate::{limits, shell_line};
+use crate::job::{FileSpec, VolumeSpec, Work};
+use crate::{TASK_DIR, limits, shell_line};
 
 /// Where the input lies beneath the working directory.
 const INPUT: &str = ".stdin/input";
+/// Where a file of the machine is shown instead.
+pub const LARGE_INPUT: &str = ".stdin-data";
 
 /// Makes a pipe of standard input. `cat | command` would turn the command's signal into an exit code, and a named pipe cannot be opened as
 /// `/dev/stdin` once its writer is gone; so this takes the pipe that the shell makes for a here-document.
@@ -38,6 +40,30 @@ impl Submission {
     /// # Errors
     /// When they are too large, or the job says itself what each task runs: in words that follow "standard input".
     pub fn with_stdin(mut self, input: Vec<u8>, is_pipe: bool) -> Result<Self, String> {
+        self.add(INPUT, 0o644, input);
+        self.reading(INPUT, is_pipe)
+    }
+
+    /// The same with a file of the machine that runs it, of any size. `version` tells its content from others that it may have.
+    ///
+    /// # Errors
+    /// As [`Submission::with_stdin`].
+    pub fn with_stdin_at(
+        mut self,
+        path: &str,
+        version: &str,
+        is_pipe: bool,
+    ) -> Result<Self, String> {
+        self.add(INPUT, 0o644, version.into());
+        self.spec.volumes.push(VolumeSpec {
+            path: path.to_owned(),
+            at: format!("{TASK_DIR}/{LARGE_INPUT}"),
+            read_only: true,
+        });
+        self.reading(LARGE_INPUT, is_pipe)
+    }
+
+    fn reading(mut self, input: &str, is_pipe: bool) -> Result<Self, String> {
         let (Work::Array { command, .. } | Work::Map { command, .. }) = &mut self.spec.work else {
             return Err("goes to one command or script".to_owned());
         };
@@ -48,10 +74,9 @@ impl Submission {
         let shell = shell.map_or(String::new(), |shell| format!("set -- '{shell}' \"$@\"\n"));
         let pipe = if is_pipe { AS_PIPE } else { "" };
         let starts = format!(
-            "#!/bin/sh\nexec <{INPUT}\nrm -rf .stdin 2>/dev/null\n{shell}{IS_THERE}{pipe}exec \"$@\"\n"
+            "#!/bin/sh\nexec <{input}\nrm -rf .stdin 2>/dev/null\n{shell}{IS_THERE}{pipe}exec \"$@\"\n"
         );
         command.insert(0, program.clone());
-        self.add(INPUT, 0o644, input);
         self.add(&program, 0o755, starts.into_bytes());
         let total: u64 = self.blobs.values().map(|blob| blob.len() as u64).sum();
         match total > limits::CONTENTS_MAX {
@@ -83,7 +108,7 @@ impl Submission {
 }
 
 /// What is said of input that is too large to be sent along, after "standard input".
-pub fn too_large() -> String {
+fn too_large() -> String {
     let most = limits::CONTENTS_MAX >> 20;
     format!("is too large: with the files that are sent along it may have {most} MiB")
 }

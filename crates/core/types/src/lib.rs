@@ -41,7 +41,8 @@ pub use scope::{Noun, Scope, Verb};
 pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};
 pub use telling::{
-    error_in_output, since_error, telling, telling_line, telling_with, telling_words,
+    ERROR_PASSED, error_in_output, passed_error, since_error, telling, telling_line, telling_with,
+    telling_words,
 };
 pub use time::{Millis, TimeMs, parse_duration};
 

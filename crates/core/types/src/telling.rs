@@ -47,6 +47,19 @@ pub fn telling_words(text: &str) -> String {
     }
 }
 
+/// Before a [`passed_error`] in what is told of a task.
+pub const ERROR_PASSED: &str = "it ended with 0 after this on standard error: ";
+
+/// An error in the last words of a program that ended well, as a pipe or a script does after a step of it has failed.
+pub fn passed_error(text: &str) -> Option<&str> {
+    let said = tools::without_ignored(&lines_of(text));
+    let is_error = |line: &&str| !beside::is_beside(line) && marks::is_surely_error(line);
+    let traced = tools::of_tool(&said)
+        .filter(|_| text.contains("Traceback ") || said.contains(&"Execution halted"));
+    let traced = traced.filter(|line| !beside::is_beside(line));
+    traced.or_else(|| said.iter().copied().find(is_error))
+}
+
 /// The last words without a traceback that the program got over before it failed in another way.
 pub fn since_error(text: &str) -> &str {
     let (told, said) = (telling_line(text), lines_of(text));

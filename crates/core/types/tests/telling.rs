@@ -436,3 +436,15 @@ fn what_fortran_said_before_it_stopped_is_told() {
     }
     assert_eq!(telling_words("STOP 2\n"), "STOP 2");
 }
+
+#[test]
+fn figures_and_warnings_of_a_success_are_no_errors() {
+    let chatter =
+        "Test Error: 0.25\nsummary: 0 failed\nWARNING: cache: No such file or directory\n";
+    assert_eq!(prism_types::passed_error(chatter), None);
+    let error = "gzip: a.gz: unexpected end of file";
+    assert_eq!(
+        prism_types::passed_error(&format!("{error}\n{chatter}")),
+        Some(error)
+    );
+}

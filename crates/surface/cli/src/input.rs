@@ -2,20 +2,24 @@
 //! `while read x; do prismctl …; done <list`, has the same input and must not lose any of it: what could be that is never read
 //! unless it is asked for.
 
+mod large;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-use prism_spec::limits;
+use prism_spec::{Submission, limits};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::exit::Failure;
 use crate::output::Out;
-use crate::spec_file::at_most;
+pub use large::remove_spooled;
 
 /// How long a program that has begun this one is given to write into its pipe, or a shell to let go of it.
 const GRACE: Duration = Duration::from_millis(200);
+/// Room for the small program that starts a command with its input.
+const STARTER_MAX: u64 = 8 << 10;
 /// When it is said that input is waited for.
 const QUIET: Duration = Duration::from_secs(2);
 
@@ -32,41 +36,55 @@ enum Input {
     Doubtful,
 }
 
-/// What the task is to have as its standard input, if anything. `asked`: it was said that there is some.
+/// Gives it to the tasks, if there is any for them. `asked`: it was said that there is some. What is too large to be sent along stays on
+/// this machine, if the job `runs_here`.
 ///
 /// # Errors
 /// When it is too large or cannot be read.
-pub fn read(asked: bool, out: &Out) -> Result<Option<Vec<u8>>, Failure> {
+pub fn give(
+    job: Submission,
+    asked: bool,
+    runs_here: &dyn Fn() -> bool,
+    out: &Out,
+) -> Result<Submission, Failure> {
     let found = match asked {
         true => Input::Pipe,
         false => look(),
     };
-    let bytes = match found {
-        Input::Nothing => return Ok(None),
+    let mut reader: Box<dyn Read> = match &found {
+        Input::Nothing => return Ok(job),
         Input::Doubtful => {
             out.note("standard input is not sent to the task, as it may be for somebody else: --stdin sends it, </dev/null says that there is none");
-            return Ok(None);
+            return Ok(job);
         }
-        Input::Whole(file) => at_most(From(&file, 0), limits::CONTENTS_MAX),
+        Input::Whole(file) => Box::new(From(file, 0)),
         Input::Pipe => {
             if !is_ready(QUIET) {
                 out.note("waiting for standard input, which goes to the task; </dev/null says that there is none");
             }
-            at_most(crate::stdio::stdin(), limits::CONTENTS_MAX)
+            Box::new(crate::stdio::stdin())
         }
     };
-    let some = |bytes: Vec<u8>| Some(bytes).filter(|bytes| !bytes.is_empty());
-    bytes.map(some).map_err(|e| {
-        let why = match e.kind() {
-            io::ErrorKind::Other => prism_spec::too_large(),
-            _ => format!("cannot be read: {e}"),
-        };
-        refused(&why)
-    })
+    let sent: u64 = job.blobs.values().map(|blob| blob.len() as u64).sum();
+    let room = limits::CONTENTS_MAX.saturating_sub(sent);
+    let mut first = Vec::new();
+    let read = reader.by_ref().take(room + 1).read_to_end(&mut first);
+    let given = match read.map_err(|e| refused(&format!("cannot be read: {e}")))? as u64 {
+        0 => Ok(job),
+        size if size + STARTER_MAX <= room || !runs_here() => job.with_stdin(first, !is_file()),
+        _ => {
+            let named = matches!(found, Input::Whole(_))
+                .then(large::in_place)
+                .flatten();
+            let kept = named.map_or_else(|| large::spooled(first.chain(reader), out), Ok);
+            kept.and_then(|kept| job.with_stdin_at(&kept.path, &kept.version, !is_file()))
+        }
+    };
+    given.map_err(|why| refused(&why))
 }
 
 /// Whether standard input is a file, in which a program can seek.
-pub fn is_file() -> bool {
+fn is_file() -> bool {
     rustix::fs::tell(io::stdin()).is_ok()
 }
 
@@ -83,9 +101,9 @@ pub fn note_unused(out: &Out) {
 }
 
 /// A refusal of standard input.
-pub fn refused(why: &str) -> Failure {
+fn refused(why: &str) -> Failure {
     Failure::file(format!("standard input {why}"))
-        .next("show the data to the task with --volume FILE:NAME; </dev/null runs it without input")
+        .next("`run --local` takes what its disk holds; or show the data to the task with --volume FILE:NAME; </dev/null runs it without input")
 }
 
 fn look() -> Input {

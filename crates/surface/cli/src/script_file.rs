@@ -56,6 +56,7 @@ impl Script {
         File::open(path)
             .and_then(|file| file.take(HEAD).read_to_end(&mut head))
             .ok()?;
+        let head = head.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&head);
         let known = ENDINGS.iter().find(|(e, _)| Some(*e) == ending);
         let says = head.starts_with(b"#!") || head.starts_with(b"\x7fELF");
         if known.is_none() && !says {

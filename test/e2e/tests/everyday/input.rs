@@ -52,9 +52,28 @@ fn a_command_gets_what_is_handed_to_it() {
         let logs = place.ctl(&["job", "logs", name, "--all"]).expect(0);
         assert_eq!(logs.stdout, printed, "{line}");
     }
-    let large = "head -c 20000000 /dev/zero | \"$0\" run -- wc -c";
-    let said = shell(&place, large).expect(2).stderr;
-    assert!(said.contains("standard input is too large"), "{said}");
+}
+
+#[test]
+fn input_of_any_size_is_taken_without_a_server() {
+    Server::start().bash(
+        r#"seq 2500000 > long; sum=$(cksum < long)
+fails 'standard input is too large' prismctl run -- cksum < long
+for how in sandbox none; do
+    same "$(prismctl run --local --isolation $how -- cksum < long)" "$sum"
+    same "$(cat long | prismctl run --local --isolation $how -- cksum)" "$sum"
+done
+same "$(prismctl run --local --volume .:all -- cksum < long)" "$sum"
+same "$(ls "$XDG_STATE_HOME/prism/input" 2>&1)" ''"#,
+    );
+}
+
+#[test]
+fn a_byte_order_mark_hides_no_first_line() {
+    Place::new().bash(
+        r#"printf '\xef\xbb\xbf#!/bin/bash\r\necho {1..2}\r\n' > a.slurm
+same "$(prismctl run a.slurm)" '1 2'"#,
+    );
 }
 
 #[test]

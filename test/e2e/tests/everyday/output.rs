@@ -114,3 +114,12 @@ prismctl run --name p -- echo '{"p":3.2e-412}'
 for form in json ndjson csv; do prismctl job results p -o $form | grep 3.2e-412; done
 prismctl run -o ndjson -- echo '{"sum":123456789012.345678}' | grep -F 123456789012.345678"#);
 }
+
+#[test]
+fn what_an_interrupted_command_says_as_it_saves_is_printed() {
+    Place::new().bash(
+        r#"prismctl run -- 'trap "echo saved; echo bye >&2; exit 1" TERM; echo begun; sleep 60 & wait' >out 2>err &
+soon grep begun out; kill $!; ends 130 wait $!
+same "$(xargs < out)" 'begun saved'; grep -x bye err"#,
+    );
+}

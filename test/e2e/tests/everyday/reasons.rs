@@ -61,3 +61,13 @@ prismctl job retry a; prismctl job logs a --all --follow >all &
 prismctl job logs a 2>said; grep 'is to run again' said
 prismctl job cancel busy; wait $!; same "$(cat all)" 'row 2'"#);
 }
+
+#[test]
+fn an_error_within_a_pipe_is_told_though_the_task_completes() {
+    Place::new().bash(
+        r#"prismctl run --array 2 -- 'cat results/{index} | wc -l' > table
+grep 'COMPLETED.* 0; .*cat: results/1: No such' table
+prismctl job get command | grep 'No such file'
+prismctl job logs command --all 2>&1 >/dev/null | grep 'No such file'"#,
+    );
+}

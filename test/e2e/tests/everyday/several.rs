@@ -342,3 +342,14 @@ fn followed_results_tell_what_a_retry_has_mended() {
     Server::start().place.bash(r#"prismctl job submit --name two --array 2 --cpu 100m --memory 32Mi -- '[ {index} = 0 ] || sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]'
 prismctl job results two --follow -o ndjson | { grep -m 1 FAILED; prismctl job retry two; grep -m 1 COMPLETED; prismctl job cancel two; }"#);
 }
+
+#[test]
+fn a_retry_names_the_later_steps_that_stay_cancelled() {
+    Server::start().bash(
+        r#"prismctl job submit --name a -- false
+prismctl job submit --name b --after a -- true
+prismctl job submit --name c --after b -- true
+ends 1 prismctl job wait c
+same "$(prismctl job retry a 2>&1 | grep 'stays cancelled' | cut -c1 | xargs)" 'b c'"#,
+    );
+}

@@ -220,7 +220,10 @@ impl Iterator for Objects<'_> {
                     None => self.is_whole = false,
                 }
             }
-            if line.starts_with(b"[{") && line.ends_with(b"}]") {
+            // The last line of one that `pprint` has folded is indented.
+            let is_folded = output.get(from) == Some(&b' ')
+                && (line.starts_with(b"{'") || line.starts_with(b"'"));
+            if (line.starts_with(b"[{") || is_folded) && line.ends_with(b"}]") {
                 return Some(Err(A_LIST.to_owned()));
             }
             if let Some(text) = printed_by_r(line) {
@@ -441,6 +444,9 @@ mod tests {
 
     #[test]
     fn an_item_of_a_list_is_no_result() {
+        for folded in ["[{'x': 1},\n {'x': 2}]\n", "[{'x': 1,\n  'y': 2}]\n"] {
+            assert_eq!(last_object(folded.as_bytes()), Last::Broken(A_LIST.into()));
+        }
         assert_eq!(
             last_object(b"[{\"x\": 1}, {\"x\": 2}]\n"),
             Last::Broken(A_LIST.into())

@@ -129,6 +129,7 @@ fn note_doubt(d: &mut Draft<'_>, r: &TaskResult) {
         "its result is of an earlier line",
         "are kept",
         "cannot be stopped early",
+        prism_types::ERROR_PASSED,
     ];
     if !prism_types::may_lack_work(detail) && !lacks.iter().any(|said| detail.contains(said)) {
         return;

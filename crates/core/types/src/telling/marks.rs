@@ -60,6 +60,26 @@ pub(super) fn is_marked(line: &str) -> bool {
     MARKS.iter().any(|mark| line.contains(mark))
 }
 
+/// Not `test error: 0.25`, nor `summary: 0 failed`.
+pub(super) fn is_surely_error(line: &str) -> bool {
+    let is_figure = line
+        .split(": ")
+        .skip(1)
+        .last()
+        .is_some_and(|end| end.starts_with(|c: char| c.is_ascii_digit()));
+    let of_tools = [
+        "cannot ",
+        "can't ",
+        "unexpected end",
+        "invalid ",
+        "not in gzip format",
+        "Is a directory",
+    ];
+    !is_figure
+        && (is_marked(line)
+            || names_program(line) && of_tools.iter().any(|words| line.contains(words)))
+}
+
 pub(super) fn complains(line: &str) -> bool {
     let small = line.to_lowercase();
     let is_of = |word: &str| WORDS.contains(&word) || STEMS.iter().any(|s| word.contains(s));

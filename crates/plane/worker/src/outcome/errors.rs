@@ -1,7 +1,7 @@
 //! What standard error says of a task that has not failed by itself.
 
 use prism_spec::Last;
-use prism_types::{ExitStatus, RunReport, StopCause, telling_words};
+use prism_types::{ERROR_PASSED, ExitStatus, RunReport, StopCause, passed_error, telling_words};
 
 /// Fields by which a line of a log is told from a result.
 const OF_LOGS: [&str; 5] = [
@@ -12,7 +12,7 @@ const OF_LOGS: [&str; 5] = [
     "\"event\"",
 ];
 
-/// That saving went wrong after it was told to end, or that its result went to the wrong stream.
+/// That saving went wrong after it was told to end, that a step of it failed, or that its result went to the wrong stream.
 pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> Option<String> {
     match (report.cause, report.exit) {
         _ if report.stderr_bytes == 0 => None,
@@ -21,14 +21,21 @@ pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> O
             let told: String = telling_words(&last_words()).chars().take(300).collect();
             Some(format!("it ended with code {code}: {told}"))
         }
-        (StopCause::None, ExitStatus::Code(0)) if report.stdout_bytes == 0 => {
-            let Last::Object(found) = prism_spec::last_object_for(last_words().as_bytes(), None)
-            else {
-                return None;
-            };
-            let is_log = OF_LOGS.iter().any(|field| found.text.contains(field));
-            (!is_log).then(|| "it has no result: its object went to standard error, and only standard output counts".to_owned())
+        (StopCause::None, ExitStatus::Code(0)) => {
+            let words = last_words();
+            if report.stdout_bytes == 0 && has_result(&words) {
+                return Some("it has no result: its object went to standard error, and only standard output counts".to_owned());
+            }
+            let error: String = passed_error(&words)?.chars().take(200).collect();
+            Some(format!("{ERROR_PASSED}{error}"))
         }
         _ => None,
+    }
+}
+
+fn has_result(words: &str) -> bool {
+    match prism_spec::last_object_for(words.as_bytes(), None) {
+        Last::Object(found) => !OF_LOGS.iter().any(|field| found.text.contains(field)),
+        Last::Broken(_) | Last::None => false,
     }
 }

@@ -117,6 +117,7 @@ async fn note_end(
 }
 
 /// Follows what a task of a job writes to a stream, through all its attempts; `write` gets nothing but an empty piece where one begins.
+/// Whoever gives up finds in `query` where the rest begins.
 ///
 /// # Errors
 /// What the server says, or `write`.
@@ -125,9 +126,10 @@ pub async fn follow_output(
     (job, task): (&str, u32),
     stream: Stream,
     out: &Out,
+    query: &mut LogsQuery,
     mut write: impl AsyncFnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Copied, Failure> {
-    let mut query = LogsQuery {
+    *query = LogsQuery {
         task: Some(task),
         stream: Some(stream),
         offset: Some(0),
@@ -149,7 +151,7 @@ pub async fn follow_output(
             }
             write(data).await
         };
-        match copy_to(out, &mut each, &mut query, &open).await {
+        match copy_to(out, &mut each, query, &open).await {
             Ok(copied) => {
                 if begun.take() {
                     // It printed nothing.
@@ -382,8 +384,9 @@ async fn copy_to(
         loop {
             match bytes.next().await {
                 Ok(Some(data)) => {
-                    write(&data).await?;
                     at += data.len() as u64;
+                    (query.attempt, query.offset) = (copied.attempt, Some(at));
+                    write(&data).await?;
                     copied.bytes += data.len() as u64;
                     tries = 0;
                 }

@@ -1,13 +1,15 @@
 //! `job retry`.
 
-use prism_api::Op;
-use prism_types::{Bytes, MilliCpu};
+use prism_api::{JobView, Op};
+use prism_client::Ask;
+use prism_types::{Bytes, JobState, MilliCpu, Reason};
 
 use super::many::oldest_first;
 use super::{OnlyTasks, act, some};
 use crate::exit::Failure;
+use crate::listing::pages;
 use crate::output::Out;
-use crate::server::Server;
+use crate::server::{Server, typed};
 use crate::several;
 
 /// Jobs, or some tasks of each, and the limits that they have from now on.
@@ -64,5 +66,41 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<
     let jobs = oldest_first(&args.jobs, server).await;
     several::each(&jobs, ("run again", "prismctl job ls"), out, retry).await?;
     out.note("they run again with the files that were submitted; for changed ones, submit anew");
+    let _only_a_note = note_followers(&jobs, server, out).await;
+    Ok(())
+}
+
+/// Names the recent jobs that were cancelled because one of these had failed.
+async fn note_followers(jobs: &[String], server: &Server, out: &Out) -> Result<(), Failure> {
+    const RECENT: u32 = 200;
+    let mut before = Vec::new();
+    for job in jobs {
+        before.push(
+            server
+                .client()
+                .jobs()
+                .get(job.split('.').next().unwrap_or(job))
+                .await?,
+        );
+    }
+    let ask = Ask::new(Op::JobList).query("state", JobState::Cancelled);
+    let cancelled: Vec<JobView> = typed(&pages(server, &ask, RECENT).await?["items"])?;
+    for job in cancelled.into_iter().rev() {
+        let follows = |first: &JobView| {
+            let means = |word: &String| {
+                *word == first.name
+                    || *word == first.id.to_string()
+                    || Some(word) == first.group.as_ref()
+            };
+            first.id < job.id && first.namespace == job.namespace && job.after.iter().any(means)
+        };
+        if job.reason == Some(Reason::DependencyFailed) && before.iter().any(follows) {
+            out.note(&format!(
+                "{} was to run afterwards, and stays cancelled until: prismctl job retry {}",
+                job.name, job.id
+            ));
+            before.push(job);
+        }
+    }
     Ok(())
 }

@@ -55,7 +55,7 @@ pub struct SubmitArgs {
 /// # Errors
 /// When the file is wrong, or what the server says.
 pub async fn run(args: SubmitArgs, server: &Server, out: &Out) -> Done {
-    let Some(mut submission) = args.what.submission(out)? else {
+    let Some(mut submission) = args.what.submission(&|| false, out)? else {
         return Ok(Exit::Ok);
     };
     let spec = &mut submission.spec;

@@ -84,8 +84,12 @@ impl WhatArgs {
     ///
     /// # Errors
     /// When it is wrong, or a file cannot be read.
-    pub fn submission(&self, out: &Out) -> Result<Option<Submission>, Failure> {
-        let read = self.read(out);
+    pub fn submission(
+        &self,
+        runs_here: &dyn Fn() -> bool,
+        out: &Out,
+    ) -> Result<Option<Submission>, Failure> {
+        let read = self.read(runs_here, out);
         let mut submission = match read {
             Err(e) if self.allow_empty && e.message().contains(prism_spec::NO_LINES) => {
                 out.note("the list is empty; nothing was submitted");
@@ -116,7 +120,7 @@ impl WhatArgs {
         Origin::of(file, file.is_some_and(|file| Script::at(file).is_none()))
     }
 
-    fn read(&self, out: &Out) -> Result<Submission, Failure> {
+    fn read(&self, runs_here: &dyn Fn() -> bool, out: &Out) -> Result<Submission, Failure> {
         let submission = match &self.file {
             None => {
                 let mut job = self.fields()?;
@@ -142,11 +146,16 @@ impl WhatArgs {
             }
         };
         note_unsent(&submission.spec, out);
-        self.with_input(submission, out)
+        self.with_input(submission, runs_here, out)
     }
 
     /// Standard input goes to the tasks, unless it is the list to map over.
-    fn with_input(&self, submission: Submission, out: &Out) -> Result<Submission, Failure> {
+    fn with_input(
+        &self,
+        submission: Submission,
+        runs_here: &dyn Fn() -> bool,
+        out: &Out,
+    ) -> Result<Submission, Failure> {
         if self
             .map
             .as_ref()
@@ -159,12 +168,7 @@ impl WhatArgs {
                 false => Ok(submission),
             };
         }
-        match input::read(self.stdin, out)? {
-            Some(bytes) => submission
-                .with_stdin(bytes, !input::is_file())
-                .map_err(|e| input::refused(&e)),
-            None => Ok(submission),
-        }
+        input::give(submission, self.stdin, runs_here, out)
     }
 
     /// Refuses a command that was written where a file is expected, as `xargs` takes it.
@@ -417,7 +421,7 @@ mod tests {
         let flags = "--array 7 --cpu 250m --disk 1Gi --retries 1 --time-limit 5m -- echo {index}";
         let args = parse(&flags.split(' ').collect::<Vec<_>>()).unwrap();
         let out = Out::stdio(Format::Table, false);
-        let spec = args.submission(&out).unwrap().unwrap().spec;
+        let spec = args.submission(&|| false, &out).unwrap().unwrap().spec;
         assert_eq!(spec.task_count(), 7);
         assert_eq!(spec.resources.cpu, MilliCpu(250));
         assert_eq!(spec.resources.disk, Bytes(1 << 30));

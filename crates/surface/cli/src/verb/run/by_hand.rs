@@ -3,6 +3,7 @@
 use std::io::{Seek, Write};
 
 use prism_api::Stream;
+use prism_client::LogsQuery;
 use prism_spec::Work;
 use prism_types::{TaskState, may_lack_work};
 
@@ -23,12 +24,53 @@ pub fn is_so(work: &Work, origin: &Origin, out: &Out) -> bool {
         && out.format == Format::Table
 }
 
+/// Where printing stood when it was interrupted.
+#[derive(Debug, Default)]
+pub struct Unprinted {
+    job: String,
+    output: LogsQuery,
+    errors: LogsQuery,
+    /// Whether standard output waits for the last attempt.
+    is_held: bool,
+}
+
+impl Unprinted {
+    /// Prints what the task has said since, as when it saved its work.
+    ///
+    /// # Errors
+    /// When that attempt has not begun, or its reader was interrupted too.
+    pub async fn print(&self, server: &Server, out: &Out) -> Result<(), Failure> {
+        let output = (!self.is_held).then_some(&self.output);
+        let followed = output
+            .into_iter()
+            .chain([&self.errors])
+            .filter(|query| query.follow);
+        for query in followed {
+            let query = LogsQuery {
+                follow: false,
+                ..*query
+            };
+            let mut bytes = server.client().jobs().logs(&self.job, &query).await?;
+            let mut screen = Screen::default();
+            while let Some(piece) = bytes.next().await? {
+                out.own(query.stream == Some(Stream::Stderr), &mut screen, &piece)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Prints both streams until the job is over; as it comes on a terminal, and where there is one attempt only. Elsewhere standard output is that of
 /// the last attempt, at the end: a file that it is written to would have lines of those that failed. Answers whether all of it was had.
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
+pub async fn until_over(
+    drive: &Drive<'_>,
+    id: &str,
+    rest: &mut Unprinted,
+) -> Result<bool, Failure> {
     let (server, out) = (drive.server, drive.out);
     let (mut screen, mut errors) = (Screen::default(), Screen::default());
     let may_repeat = drive.submission.spec.retries > 0 || drive.is_resumed.get();
@@ -36,6 +78,8 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
         true => Some(spool::unnamed_file()?),
         false => None,
     };
+    id.clone_into(&mut rest.job);
+    rest.is_held = kept.is_some();
     let mut mixed = job::MixedAttempts::default();
     let print = async |piece: &[u8]| match &mut kept {
         Some(kept) => Ok(spool::write(kept, piece)?),
@@ -46,12 +90,20 @@ pub async fn until_over(drive: &Drive<'_>, id: &str) -> Result<bool, Failure> {
     };
     let mut follow = job::Follow::unseen();
     let (printed, _, _) = tokio::try_join!(
-        job::follow_output(server, (id, 0), Stream::Stdout, out, print),
+        job::follow_output(
+            server,
+            (id, 0),
+            Stream::Stdout,
+            out,
+            &mut rest.output,
+            print
+        ),
         job::follow_output(
             server,
             (id, 0),
             Stream::Stderr,
             out,
+            &mut rest.errors,
             async |piece: &[u8]| { out.own(true, &mut errors, piece).await }
         ),
         follow.until_over(server, id, drive.often),

@@ -391,9 +391,13 @@ impl Drive<'_> {
     ///
     /// # Errors
     /// What the server says.
-    pub async fn until_over(&self, id: &str) -> Result<bool, Failure> {
+    pub async fn until_over(
+        &self,
+        id: &str,
+        rest: &mut by_hand::Unprinted,
+    ) -> Result<bool, Failure> {
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
-            let over = by_hand::until_over(self, id).await;
+            let over = by_hand::until_over(self, id, rest).await;
             if over.as_ref().is_err_and(Failure::is_quiet) {
                 // Its reader is gone, which ends it as it would by hand.
                 self.cancel(id).await?;

@@ -5,11 +5,14 @@ use std::time::Duration;
 use prism_api::{DrainBody, NodeView, Op};
 use prism_client::Ask;
 
+use super::by_hand::Unprinted;
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::{Server, typed};
 
 const LOOK: Duration = Duration::from_millis(20);
+/// How long a reader that stands still may hold up the end.
+const PRINT: Duration = Duration::from_secs(2);
 /// Looks after which people are told what is waited for.
 const TOLD_AFTER: u32 = 50;
 
@@ -45,6 +48,13 @@ pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
     if let Err(e) = drained.await {
         out.detail(e.message());
     }
+    Ok(())
+}
+
+/// The same, and prints what a command has said meanwhile.
+pub async fn end_and_print(server: &Server, rest: &Unprinted, out: &Out) -> Result<(), Failure> {
+    end_tasks(server, out).await?;
+    let _job_logs_has_it = tokio::time::timeout(PRINT, rest.print(server, out)).await;
     Ok(())
 }
 

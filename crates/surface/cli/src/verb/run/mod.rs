@@ -42,6 +42,7 @@ use crate::spec_file;
 use admission::Admission;
 pub use after::settle_after;
 pub use beside_server::{note_beside_server, note_later_run, offer_id, refuse_open_in_both};
+use by_hand::Unprinted;
 use claim::Claim;
 use drive::Drive;
 pub use grace::take_work;
@@ -91,7 +92,22 @@ pub struct RunArgs {
 /// # Errors
 /// When the file is wrong, the server or node cannot be used, or the output cannot be written.
 pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
-    let Some(mut submission) = args.what.submission(out)? else {
+    let done = place_and_run(args, globals, out).await;
+    crate::input::remove_spooled();
+    done
+}
+
+fn is_gone(target: &crate::settings::Target) -> bool {
+    target.may_be_gone() && !crate::context::answers_here(&target.api)
+}
+
+async fn place_and_run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
+    let runs_here = || {
+        args.local
+            || crate::starting::target(globals)
+                .is_ok_and(|target| target.as_ref().is_none_or(is_gone))
+    };
+    let Some(mut submission) = args.what.submission(&runs_here, out)? else {
         return Ok(Exit::Ok);
     };
     if globals.typed_timeout().is_some() {
@@ -155,8 +171,10 @@ async fn goes_on_here(
     if target.named || !home.is_unfinished() {
         return Ok(false);
     }
-    let is_gone = target.may_be_gone() && !crate::context::answers_here(&target.api);
-    let (false, Ok(server)) = (is_gone, Server::new(target, globals.patience(), out)) else {
+    let (false, Ok(server)) = (
+        is_gone(target),
+        Server::new(target, globals.patience(), out),
+    ) else {
         return Ok(true);
     };
     if beside_server::has_done_since(&home, digest, &server).await {
@@ -226,7 +244,7 @@ async fn on_server(
         out.note(&format!("{why}; {way}"));
     }
     home.watch(&id);
-    let over = interruptible(drive.until_over(&id)).await;
+    let over = interruptible(drive.until_over(&id, &mut Unprinted::default())).await;
     if over.as_ref().is_err_and(Failure::is_quiet) {
         home.unwatch(&id);
     }
@@ -326,6 +344,7 @@ async fn here(
     let offer = node.offer(home);
     let server = node.server(out)?;
     let origin = args.what.origin();
+    let mut rest = Unprinted::default();
     let worked = interruptible(async {
         let words = own_words();
         home.mark_unfinished(&words)?;
@@ -353,7 +372,7 @@ async fn here(
         look::keep(home, &server).await;
         admission.wait(&node, &server, &id, out).await?;
         let had_all = tokio::select! {
-            over = drive.until_over(&id) => over,
+            over = drive.until_over(&id, &mut rest) => over,
             () = admission.adjust(&node) => Ok(true),
             () = home.tell_when_full(out) => Ok(true),
             () = look::keep_current(home, &server) => Ok(true),
@@ -365,7 +384,7 @@ async fn here(
     })
     .await;
     if matches!(worked, Ok(None)) {
-        interruptible(grace::end_tasks(&server, out)).await?;
+        interruptible(grace::end_and_print(&server, &rest, out)).await?;
     }
     // Asked once more, it does not wait for the node to end in order: the data is safe without.
     let ended = interruptible(async {

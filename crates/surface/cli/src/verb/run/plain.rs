@@ -12,7 +12,12 @@ use crate::output::Out;
 const SCRIPT_MAX: usize = 256 << 10;
 
 pub fn note_differences(submission: &Submission, out: &Out) {
-    if !submission.spec.volumes.is_empty() {
+    if submission
+        .spec
+        .volumes
+        .iter()
+        .any(|volume| !volume.at.ends_with(prism_spec::LARGE_INPUT))
+    {
         out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, `-h` for `tar`, and `-L` for `cp`, whose copy is else the original");
     }
     let names_it = |file: &&prism_spec::FileSpec| {

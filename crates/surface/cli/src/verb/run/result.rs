@@ -118,7 +118,7 @@ pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
             && !t
                 .message
                 .as_ref()
-                .is_some_and(|said| said.contains("result"))
+                .is_some_and(|said| said.contains(" no result") || said.contains("its result"))
     });
     // A node that is away holds up its own tasks only.
     let mut by_node = std::collections::BTreeMap::<_, Vec<_>>::new();
@@ -168,7 +168,7 @@ async fn tasks(server: &Server, id: &str, job: &JobView, out: &Out) -> Result<bo
     let is_list = total > 1 || job.kind == prism_api::JobKind::Map;
     if all && is_list && has_text && !out.terminal {
         out.note(&format!(
-            "the table has each task's last line; all that they printed: prismctl job logs {id} --all",
+            "the table has each task's last line; all that they printed: prismctl job logs {id} --all, and with --stderr",
         ));
     }
     if !all {

@@ -72,9 +72,14 @@ impl Reader<'_> {
             } else {
                 Stream::Stdout
             };
-            return follow_output(server, (id, task), stream, out, async |piece: &[u8]| {
-                write(piece)
-            })
+            return follow_output(
+                server,
+                (id, task),
+                stream,
+                out,
+                &mut LogsQuery::default(),
+                async |piece: &[u8]| write(piece),
+            )
             .await;
         }
         let open = async |query: &LogsQuery| Ok(server.client().jobs().logs(id, query).await?);
@@ -224,6 +229,12 @@ async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
     let Ok(job) = server.client().jobs().get(id).await else {
         return false;
     };
+    if let Some(doubt) = job
+        .message
+        .filter(|said| said.contains(prism_types::ERROR_PASSED))
+    {
+        out.note(&doubt);
+    }
     let is_sweep = job.kind == prism_api::JobKind::Sweep;
     // A sweep ends beams early by its plan.
     let cancelled = if is_sweep { 0 } else { job.counts.cancelled };

@@ -1,0 +1,123 @@
+//! Standard input that is too large to be sent along, for a run on this machine. Each task and each attempt reads all of it, so it is a
+//! file: the one that it came from, or a copy for as long as the run lasts.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use sha2::{Digest, Sha256};
+
+use crate::dirs;
+use crate::output::{Out, human};
+
+/// From this size on people are told where it goes: it may have no end.
+const TOLD_AT: u64 = 1 << 30;
+/// Bytes that are copied at once.
+const PIECE: u64 = 1 << 20;
+/// The copy of this process, with a shared lock against its removal.
+static HELD: OnceLock<File> = OnceLock::new();
+
+/// A file with the input.
+pub(super) struct InputFile {
+    pub path: String,
+    /// Differs when the content does.
+    pub version: String,
+}
+
+/// The file that standard input is, if this account can open it by its name.
+pub(super) fn in_place() -> Option<InputFile> {
+    let own = Path::new("/proc/self/fd/0");
+    let (path, own) = (own.read_link().ok()?, own.metadata().ok()?);
+    let named = File::open(&path).ok()?.metadata().ok()?;
+    ((named.dev(), named.ino()) == (own.dev(), own.ino())).then_some(InputFile {
+        path: path.to_str()?.to_owned(),
+        version: format!("{} {}.{}", own.len(), own.ctime(), own.ctime_nsec()),
+    })
+}
+
+/// Copies it. The error follows the words "standard input".
+pub(super) fn spooled(input: impl Read, out: &Out) -> Result<InputFile, String> {
+    let folder = folder().ok_or("cannot be kept: set XDG_STATE_HOME")?;
+    remove_spooled();
+    spool(input, &folder, out).map_err(|e| format!("cannot be kept in {}: {e}", folder.display()))
+}
+
+fn folder() -> Option<PathBuf> {
+    Some(dirs::state()?.join("input"))
+}
+
+/// Held while copies are named or removed.
+fn lock(folder: &Path) -> io::Result<File> {
+    let lock = File::create(folder.with_extension("lock"))?;
+    lock.lock().map(|()| lock)
+}
+
+fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<InputFile> {
+    dirs::make_private(folder)?;
+    let part = folder.join(format!(
+        "part-{}-{}",
+        std::process::id(),
+        crate::server::now().0
+    ));
+    let mut file = {
+        let _turn = lock(folder)?;
+        let file = File::create_new(&part)?;
+        file.lock().map(|()| file)?
+    };
+    let version = copy(input, &mut file, folder, out)?;
+    // By its content, so that the same command goes on with the same run.
+    let path = folder.join(&version);
+    let _turn = lock(folder)?;
+    drop(file);
+    match path.exists() {
+        true => std::fs::remove_file(part)?,
+        false => std::fs::rename(part, &path)?,
+    }
+    let held = File::open(&path)?;
+    HELD.get_or_init(|| held).lock_shared()?;
+    let path = path.canonicalize()?.display().to_string();
+    Ok(InputFile { path, version })
+}
+
+/// Answers the digest.
+fn copy(mut input: impl Read, file: &mut File, folder: &Path, out: &Out) -> io::Result<String> {
+    let most = prism_node::Disk::of(folder).map_or(0, |disk| disk.bytes.free / 2);
+    let (mut hash, mut piece, mut size) = (Sha256::new(), Vec::new(), 0);
+    while input.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {
+        size += piece.len() as u64;
+        if size > most {
+            let why = format!(
+                "it is larger than {}, half of what was free",
+                human::size(most)
+            );
+            return Err(io::Error::other(why));
+        }
+        if size == TOLD_AT {
+            out.note(&format!(
+                "standard input is copied to {}; tasks begin at its end",
+                folder.display()
+            ));
+        }
+        hash.update(&piece);
+        file.write_all(&piece)?;
+        piece.clear();
+    }
+    Ok(hash.finalize().iter().map(|b| format!("{b:02x}")).collect())
+}
+
+/// Removes the copy of this process, and those of processes that were killed.
+pub fn remove_spooled() {
+    let Some(folder) = folder().filter(|folder| folder.exists()) else {
+        return;
+    };
+    let Ok(_turn) = lock(&folder) else { return };
+    let _else_it_stays = HELD.get().map(File::unlock);
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        let file = File::options().write(true).open(entry.path());
+        if file.is_ok_and(|file| file.try_lock().is_ok()) {
+            let _the_next_run_tries_again = std::fs::remove_file(entry.path());
+        }
+    }
+}

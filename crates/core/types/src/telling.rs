@@ -57,7 +57,14 @@ pub fn passed_error(text: &str) -> Option<&str> {
     let traced = tools::of_tool(&said)
         .filter(|_| text.contains("Traceback ") || said.contains(&"Execution halted"));
     let traced = traced.filter(|line| !beside::is_beside(line));
-    traced.or_else(|| said.iter().copied().find(is_error))
+    let of_make = || {
+        said.iter()
+            .copied()
+            .find(|line| line.starts_with("make") && line.contains(": *** "))
+    };
+    traced
+        .or_else(|| said.iter().copied().find(is_error))
+        .or_else(of_make)
 }
 
 /// The last words without a traceback that the program got over before it failed in another way.
@@ -94,6 +101,13 @@ fn words_of(text: &str) -> String {
             words = format!("{call}(…):");
         }
         (words, after) = (format!("{words} {}", next.trim_start()), rest);
+    }
+    // The tidyverse says in the next line what it is about.
+    if let Some(detail) = after
+        .first()
+        .filter(|next| told.starts_with("! ") && next.starts_with("✖ "))
+    {
+        return format!("{words} {detail}");
     }
     if !is_traced && tools::of_tool(&tools::without_ignored(&said)).is_some() {
         // Python names the command that this line may be of.

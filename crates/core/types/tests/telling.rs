@@ -448,3 +448,41 @@ fn figures_and_warnings_of_a_success_are_no_errors() {
         Some(error)
     );
 }
+
+#[test]
+fn the_failed_step_of_a_pipe_is_found() {
+    for error in [
+        "b.c:(.text+0xa): undefined reference to `f'",
+        "make: *** No rule to make target 'x'.  Stop.",
+        "iconv: illegal input sequence at position 3",
+        "a.mp4: Invalid data found when processing input",
+    ] {
+        assert_eq!(
+            prism_types::passed_error(&format!("{error}\ndone\n")),
+            Some(error)
+        );
+    }
+}
+
+#[test]
+fn what_follows_the_error_of_a_checker_does_not_hide_it() {
+    for (before, error, after) in [
+        (
+            "",
+            "#   Failed test 'sum'",
+            "#   at a.t line 1.\n# Looks like you failed 1 test of 1.",
+        ),
+        (
+            "",
+            "Error: /undefined in int",
+            "Operand stack:\nGPL Ghostscript: Unrecoverable error",
+        ),
+        (
+            "if [\n^-- ",
+            "SC1073 (error): Couldn't parse this.",
+            "For more information:\n  wiki",
+        ),
+    ] {
+        assert_eq!(telling_words(&format!("{before}{error}\n{after}\n")), error);
+    }
+}

@@ -128,6 +128,16 @@ pub fn usage(pid: u32) -> (u64, u64) {
     (ticks * 1_000_000 / TICKS, number(21) * 4096)
 }
 
+/// Processor time of a process and its reaped children outside of the kernel.
+pub fn user_time(pid: u32) -> std::time::Duration {
+    let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let (_, fields) = text.rsplit_once(") ").unwrap_or_default();
+    let ticks = [11, 13]
+        .into_iter()
+        .filter_map(|n| fields.split(' ').nth(n)?.parse::<u64>().ok());
+    std::time::Duration::from_millis(ticks.sum::<u64>() * 1_000 / TICKS)
+}
+
 /// Threads of a process; 0 if it is gone.
 pub fn threads(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

@@ -88,6 +88,11 @@ fn is_file() -> bool {
     rustix::fs::tell(io::stdin()).is_ok()
 }
 
+/// Whether standard input is a file with nothing in it.
+pub fn is_empty_file() -> bool {
+    std::fs::metadata("/proc/self/fd/0").is_ok_and(|file| file.is_file() && file.len() == 0)
+}
+
 /// Says so where input that would go to a command does not go to the tasks of a job file.
 pub fn note_unused(out: &Out) {
     let is_meant = match look() {

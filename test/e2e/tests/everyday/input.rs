@@ -182,3 +182,12 @@ fn with_input_too_a_missing_interpreter_is_named() {
 fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
     );
 }
+
+#[test]
+fn filters_with_equal_input_run_side_by_side() {
+    Place::new().bash(
+        r#"echo a | tee 1 > 2; touch 3 4
+for n in 1 2 3 4; do prismctl run -- wc -l < $n > $n.out & done; wait
+same "$(cat ?.out | xargs)" '1 1 0 0'"#,
+    );
+}

@@ -180,13 +180,16 @@ impl<'a> Objects<'a> {
                 .then(|| Err(A_LIST.to_owned()))?
         } else {
             let found = object::read(&String::from_utf8_lossy(&text[start..])).ok()?;
+            if found.text == "{}" {
+                // A block of a program: nothing prints an empty object so.
+                return None;
+            }
             let line = text[first..=start].trim_ascii_start();
             match begins_object(line) == Some(line.len() - 1) {
                 true => Ok(Object {
                     is_whole: self.is_whole,
                     ..found
                 }),
-                false if found.text == "{}" => return None,
                 false => Err(BEHIND_TEXT.to_owned()),
             }
         };
@@ -246,6 +249,7 @@ impl Iterator for Objects<'_> {
             self.is_whole &= whole.is_some() || line != b"}";
             let text = whole.map(String::from_utf8_lossy);
             match text.as_deref().map(|text| (text, object::read(text))) {
+                Some((text, Ok(found))) if found.text == "{}" && text.contains('\n') => {}
                 Some((_, Ok(found))) => {
                     let is_whole = self.is_whole || !found.is_json;
                     return Some(Ok(Object { is_whole, ..found }));
@@ -394,9 +398,9 @@ fn shown(text: &str, at: usize) -> String {
     match some.is_empty() {
         true => "it ends too early".to_owned(),
         false if text.starts_with("{'") => {
-            format!("it is none at: {some}; print it with json.dumps(…, default=str)")
+            format!("it cannot be read from: {some}; print it with json.dumps(…, default=str)")
         }
-        false => format!("it is none at: {some}"),
+        false => format!("it cannot be read from: {some}"),
     }
 }
 
@@ -460,6 +464,7 @@ mod tests {
 
     #[test]
     fn it_may_have_several_lines() {
+        is("{\"a\": 1}\nvoid f()\n{\n}\n", "{\"a\":1}");
         is(
             "begin\n{\n  \"a\": {\n    \"b\": 1\n  },\n  \"c\": [\n    {\n      \"d\": 2\n    }\n  ]\n}\ndone\n",
             "{\"a\":{\"b\":1},\"c\":[{\"d\":2}]}",
@@ -599,7 +604,7 @@ mod tests {
     fn what_looks_like_one_is_told() {
         assert_eq!(
             last_object(b"{acc: 0.9}\n"),
-            Last::Broken("it is none at: acc: 0.9}".into())
+            Last::Broken("it cannot be read from: acc: 0.9}".into())
         );
         assert_eq!(last_object(b"nothing\n}\n"), Last::None);
         assert_eq!(last_object(b""), Last::None);

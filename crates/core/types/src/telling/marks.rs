@@ -53,6 +53,39 @@ const STEMS: &[&str] = &[
 /// The same, whole.
 const WORDS: &[&str] = &["bad", "full", "no", "not", "too"];
 
+/// How tools say that they did not do their work, in small letters.
+const FAILURES: &[&str] = &[
+    "can't ",
+    "cannot ",
+    "corrupt",
+    "could not ",
+    "couldn't ",
+    "does not ",
+    "error ",
+    "failed to ",
+    "failed: ",
+    "illegal ",
+    "invalid ",
+    "is a directory",
+    "killed",
+    "missing ",
+    "not a ",
+    "not in ",
+    "not recognized",
+    "not sorted",
+    "syntax error",
+    "too long",
+    "too many",
+    "truncated",
+    "unable to ",
+    "undefined ",
+    "unexpected ",
+    "unknown ",
+    "unmatched ",
+    "unrecognized ",
+    "unterminated ",
+];
+
 /// So many lines of chatter may follow an error; one before more was probably got over.
 pub(super) const CHATTER_MAX: usize = 8;
 
@@ -67,17 +100,13 @@ pub(super) fn is_surely_error(line: &str) -> bool {
         .skip(1)
         .last()
         .is_some_and(|end| end.starts_with(|c: char| c.is_ascii_digit()));
-    let of_tools = [
-        "cannot ",
-        "can't ",
-        "unexpected end",
-        "invalid ",
-        "not in gzip format",
-        "Is a directory",
-    ];
-    !is_figure
-        && (is_marked(line)
-            || names_program(line) && of_tools.iter().any(|words| line.contains(words)))
+    let small = line.to_lowercase();
+    // Of a program or a file.
+    let has_subject = line
+        .split_once(": ")
+        .is_some_and(|(subject, _)| !subject.contains(' '));
+    let is_said = has_subject && FAILURES.iter().any(|words| small.contains(words));
+    !is_figure && (is_marked(line) || is_said)
 }
 
 pub(super) fn complains(line: &str) -> bool {

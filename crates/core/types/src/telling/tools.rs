@@ -45,6 +45,8 @@ pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .or_else(|| perl(lines))
         .or_else(|| fortran(lines))
         .or_else(|| ffmpeg(lines))
+        .or_else(|| ghostscript(lines))
+        .or_else(|| shellcheck(lines))
         .or_else(|| bzip2(lines))
         .or_else(|| open_mpi(lines))
         .or_else(|| gnu_parallel(lines))
@@ -57,11 +59,12 @@ pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .or_else(|| misused(lines))
 }
 
-/// The first test that a runner marks as failed: TAP, Node, Jest, Go, GoogleTest.
+/// The first test that a runner marks as failed: TAP, Perl, Node, Jest, Go, GoogleTest.
 fn failed_test<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let marks = ["not ok ", "✕ ", "--- FAIL: ", "[  FAILED  ] "];
     let is_it = |line: &str| {
         marks.iter().any(|mark| line.starts_with(mark)) && !line.contains(" # ")
+            || line.starts_with("#   Failed test")
             || line.starts_with("✖ ") && line.ends_with("ms)")
     };
     lines.iter().copied().find(|line| is_it(line.trim_start()))
@@ -320,6 +323,22 @@ fn open_mpi<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         !is_beside(line) && marks::complains(line) && !line.contains("help")
     });
     error.or(notice.first().copied())
+}
+
+/// It goes on with its stacks.
+fn ghostscript<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
+    lines[..last_at(lines, |line| line == "Operand stack:")?]
+        .last()
+        .copied()
+}
+
+/// The gravest of what it points at.
+fn shellcheck<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
+    let pointed = lines
+        .iter()
+        .filter(|line| line.trim_start().starts_with('^'));
+    let findings = pointed.filter_map(|line| Some(&line[line.find(" SC")? + 1..]));
+    findings.min_by_key(|finding| !finding.contains("(error)"))
 }
 
 /// It ends with paragraphs of advice.

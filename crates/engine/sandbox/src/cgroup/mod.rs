@@ -142,6 +142,9 @@ pub trait Driver {
     /// Counts of a live group.
     fn usage(&self, name: &str) -> Usage;
 
+    /// How a live group fares with its memory.
+    fn paging(&self, name: &str) -> Option<Paging>;
+
     /// Whether processes can be held on some processors.
     fn can_hold(&self) -> bool;
 
@@ -354,6 +357,26 @@ fn read(path: &Path) -> Option<String> {
 
 fn read_number(path: &Path) -> Option<u64> {
     read(path)?.trim().parse().ok()
+}
+
+/// Counts of `memory.stat`.
+#[derive(Clone, Copy, Debug)]
+pub struct Paging {
+    /// Bytes that no file on a disk holds.
+    pub unreclaimable: u64,
+    /// Pages that were waited for, ever.
+    pub major_faults: u64,
+}
+
+impl Paging {
+    /// `anonymous` is what this version of control groups calls the memory of programs.
+    fn of(group: &Path, anonymous: &str) -> Option<Self> {
+        let text = read(&group.join("memory.stat"))?;
+        Some(Self {
+            unreclaimable: field(&text, anonymous)? + field(&text, "shmem")?,
+            major_faults: field(&text, "pgmajfault")?,
+        })
+    }
 }
 
 /// The value of `key` in text of lines `key value`.

@@ -348,6 +348,10 @@ impl Driver for V1 {
         }
     }
 
+    fn paging(&self, name: &str) -> Option<super::Paging> {
+        super::Paging::of(&self.memory.join(name), "rss")
+    }
+
     fn can_hold(&self) -> bool {
         self.cpu.is_some() && self.cpuset.is_some()
     }

@@ -222,6 +222,10 @@ impl Driver for V2 {
         }
     }
 
+    fn paging(&self, name: &str) -> Option<super::Paging> {
+        super::Paging::of(&self.parent.join(name), "anon")
+    }
+
     fn can_hold(&self) -> bool {
         self.has("cpu") && self.has("cpuset")
     }

@@ -23,7 +23,7 @@ impl Supervisor {
         }
     }
 
-    /// Ends those in which a program was killed.
+    /// Ends those in which a program was killed, and those that thrash.
     pub(super) fn look_for_kills(&mut self, now: Instant) {
         if self.kills_due.is_none_or(|due| due > now) {
             return;
@@ -34,7 +34,9 @@ impl Supervisor {
         let tasks: Vec<_> = tasks.map(|(index, run)| (index, run.since)).collect();
         for (index, since) in &tasks {
             self.count_threads(*index);
-            if now.duration_since(*since) >= EACH && self.lacks_a_killed_one(*index) {
+            if now.duration_since(*since) >= EACH
+                && (self.lacks_a_killed_one(*index) || self.is_thrashing(*index, now))
+            {
                 let grace = self.run(*index).map_or(prism_types::GRACE, |run| run.grace);
                 self.end(*index, StopCause::OutOfMemory, grace);
             }

@@ -450,6 +450,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         ooms_before: 0,
         refused_before: 0,
         hits: super::shared_limits::Hits::default(),
+        thrashing: super::thrashing::Thrashing::default(),
     }
 }
 

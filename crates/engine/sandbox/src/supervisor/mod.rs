@@ -45,6 +45,7 @@ mod started;
 mod state;
 mod streams;
 mod survivors;
+mod thrashing;
 mod token;
 mod trial;
 mod unheard;

@@ -131,6 +131,8 @@ pub struct Run {
     pub refused_before: u64,
     /// Hits of limits that it shares with all others.
     pub hits: super::shared_limits::Hits,
+    /// How it fares at its limit of memory.
+    pub thrashing: super::thrashing::Thrashing,
 }
 
 impl Run {

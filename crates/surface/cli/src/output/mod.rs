@@ -275,7 +275,8 @@ impl Out {
             return;
         }
         // Standard error may be closed; then nobody wants notes.
-        let _ = writeln!(crate::stdio::stderr(), "{}", text::escape_lines(s));
+        // In one piece, as other commands may share it.
+        let _ = crate::stdio::stderr().write_all(format!("{}\n", text::escape_lines(s)).as_bytes());
     }
 
     /// As [`Out::note`], only with `-v`.

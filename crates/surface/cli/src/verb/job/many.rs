@@ -237,7 +237,13 @@ fn say_which(name: &str, namespaces: &str) -> Failure {
 async fn note_others(name: &str, ended: &JobView, server: &Server, out: &Out) {
     let mut others = find("name", name, server, true).await.unwrap_or_default();
     others.retain(|job| job.id != ended.id);
-    if !others.is_empty() {
+    if let Some(other) = others.iter().find(|job| job.owner != ended.owner) {
+        let [own, others] = [ended, other].map(|job| job.owner.as_deref().unwrap_or("somebody"));
+        out.note(&format!(
+            "that was the newest {name}, of {own}; job {} of {others} goes on. If the wrong one was ended: prismctl job retry {}",
+            other.id, ended.id
+        ));
+    } else if !others.is_empty() {
         out.note(&format!(
             "{} of this name not over; end them all with: prismctl job cancel {name} --all",
             human::plural(others.len() as u64, "more job")

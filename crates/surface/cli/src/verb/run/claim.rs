@@ -94,9 +94,9 @@ impl Home {
     ///
     /// # Errors
     /// When the same runs already and none is to run beside it, or a directory cannot be made.
-    pub async fn claim(&self, new: bool, out: &Out) -> Result<Claim, Failure> {
+    pub async fn claim(&self, new: bool, is_filter: bool, out: &Out) -> Result<Claim, Failure> {
         let Some(running) = self.mark_running()? else {
-            return match new {
+            return match new || is_filter {
                 true => self.claim_spare(Vec::new()),
                 false => Err(self.already_running()),
             };

@@ -354,6 +354,9 @@ impl Drive<'_> {
                     human::count(again.saturating_sub(left_out)),
                     human::count(last.counts.total)
                 ));
+                if last.counts.completed > 0 && !self.submission.spec.volumes.is_empty() {
+                    self.out.note("what completed is not run again, even if files in its volumes were changed or removed since");
+                }
                 Ok(true)
             }
             // Nothing of it can run again.

@@ -154,7 +154,10 @@ async fn place_and_run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
         &prism_node::capacity(&home.root),
         out,
     );
-    let Some(claim) = interruptible(take(&home, args.new, out)).await? else {
+    // Two filters may well have the same input, or none, and each is to print.
+    let is_filter = by_hand::is_so(&submission.spec.work, &args.what.origin(), out)
+        && (submission.has_stdin() || crate::input::is_empty_file());
+    let Some(claim) = interruptible(take(&home, args.new, is_filter, out)).await? else {
         return Ok(Exit::Interrupted);
     };
     here(claim, &submission, (&digest, upstream), args, out).await
@@ -274,13 +277,13 @@ fn unless_lost(exit: Exit, had_all: bool) -> Exit {
 }
 
 /// Takes the place of a run, and says what a person would like to know of it before that begins.
-async fn take(home: &Home, new: bool, out: &Out) -> Result<Claim, Failure> {
+async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Claim, Failure> {
     let removed = home.make_room();
     if removed > 0 {
         let runs = human::plural(removed, "earlier run");
         out.note(&format!("the disk is full: {runs} removed to make room"));
     }
-    let claim = home.claim(new, out).await?;
+    let claim = home.claim(new, is_filter, out).await?;
     let home = &claim.home;
     home.has_room()?;
     if dirs::is_temporary(&home.root) {

@@ -108,12 +108,13 @@ fn widen_once(pool: &mut Pool<'_>, share: &mut Share<'_>, most: u32, left: &mut 
         let lanes = need
             .resources
             .times_in(pool.slots[slot].free_for(Some(share.job.id())), more);
+        let before = share.lanes;
         let tasks = share.widen(pool, slot, lanes);
         *left = left.saturating_sub(tasks);
         more = most
             .min(share.wants())
             .min(*left)
-            .min(more - lanes.min(more));
+            .min(more.saturating_sub(share.lanes - before));
         if more == 0 {
             return;
         }

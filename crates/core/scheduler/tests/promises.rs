@@ -580,3 +580,23 @@ fn an_urgent_task_takes_the_first_place_on_whichever_node() {
         assert_eq!(lanes(&w, urgent), 1, "{node}");
     }
 }
+
+#[test]
+fn the_retry_of_a_slow_failure_goes_to_an_idle_node() {
+    let (mut w, v) = (World::new(2, 2), views(2, 0));
+    let mut spec = array(1);
+    spec.retries = 3;
+    w.submit(1, spec);
+    let slow = RunReport {
+        wall: Millis(60_000),
+        ..exit(1)
+    };
+    let mut last = None;
+    for _ in 0..4 {
+        let node = round(&mut w, &v).1.placements[0].node;
+        assert_ne!(last.replace(node), Some(node));
+        end_one_per_lane(&mut w, 2, &slow);
+        w.pass(120_000);
+        w.ok(Command::Tick);
+    }
+}

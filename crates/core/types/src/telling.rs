@@ -65,6 +65,11 @@ pub fn passed_error(text: &str) -> Option<&str> {
     traced
         .or_else(|| said.iter().copied().find(is_error))
         .or_else(of_make)
+        .or_else(|| {
+            text.lines()
+                .map(str::trim)
+                .find(|line| marks::tells_of_lost_work(line))
+        })
 }
 
 /// The last words without a traceback that the program got over before it failed in another way.

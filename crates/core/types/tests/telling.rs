@@ -486,3 +486,10 @@ fn what_follows_the_error_of_a_checker_does_not_hide_it() {
         assert_eq!(telling_words(&format!("{before}{error}\n{after}\n")), error);
     }
 }
+
+#[test]
+fn a_warning_of_lost_values_is_told() {
+    let lost = "scheduled core 2 encountered error in user code";
+    let said = format!("Warning message:\nIn mclapply(1:8, f) :\n  {lost}\n");
+    assert_eq!(prism_types::passed_error(&said), Some(lost));
+}

@@ -174,7 +174,8 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
     } else if task.attempt > 1 + task.failures {
         parts.push("an earlier attempt was interrupted, as by a drain or a restart, or it was retried on request".to_owned());
     }
-    if task.failures > 0 {
+    // `job retry` has set the failures back.
+    if task.failures > 0 || task.attempt > 1 + task.losses {
         let last = history::last_failure(app, job, task).await?;
         parts.extend(last.map(|said| match task.state {
             TaskState::Retrying => said,

@@ -118,7 +118,7 @@ pub(crate) async fn last_failure(
         return Ok(said.filter(is_last).map(|said| with_due_time(&said, task)));
     }
     // Else the last one may have been interrupted.
-    if task.failures != attempt && said.is_some() {
+    if task.failures == 0 || task.failures != attempt && said.is_some() {
         return Ok(said.map(|said| without_retry(&said).to_owned()));
     }
     let why = task

@@ -1,6 +1,6 @@
 //! More time or memory for the tasks that lacked it; the others do not run again.
 
-use prism_e2e::Server;
+use prism_e2e::{Place, Server};
 
 const FILE: &str = r#"
 file() { printf 'job: fit\narray: 3\ncommand: [python3, -c, "x = b%s * ({index} // 2 << 27)"]\nresources: {memory: %s}\n' "'x'" $1 > fit.yaml; }
@@ -172,5 +172,14 @@ ends 3 run
 prismctl run $where --volume v -- touch v/1
 run; same "$(wc -l < v/ran)" 4
 done"#,
+    );
+}
+
+#[test]
+fn plain_runs_with_two_values_do_not_mix_their_files() {
+    Place::new().bash(
+        r#"run() { prismctl run --isolation none --array 2 -e T=$1 -- "cd $PWD; echo \$T > {index}.out; test -e {index}"; }
+touch 0; ends 3 run 300; touch 1; run 350; run 300
+same "$(cat ?.out | xargs)" '300 300'"#,
     );
 }

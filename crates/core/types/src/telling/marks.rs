@@ -109,6 +109,20 @@ pub(super) fn is_surely_error(line: &str) -> bool {
     !is_figure && (is_marked(line) || is_said)
 }
 
+/// What R's `parallel`, scikit-learn and others only warn of, though values are missing.
+pub(super) fn tells_of_lost_work(line: &str) -> bool {
+    let words = [
+        "in user code",
+        "resulted in an error",
+        "did not deliver",
+        "fits failed out of",
+        "annot allocate",
+        "MemoryError",
+        "memory exhausted",
+    ];
+    words.iter().any(|words| line.contains(words))
+}
+
 pub(super) fn complains(line: &str) -> bool {
     let small = line.to_lowercase();
     let is_of = |word: &str| WORDS.contains(&word) || STEMS.iter().any(|s| word.contains(s));

@@ -65,9 +65,7 @@ pub fn name_them(
         // that were read fill it too.
         notes.push(format!("its memory reached the limit of {}", size(limit)));
     }
-    if let seconds @ 2.. = run.thrashing.held_back.as_secs() {
-        notes.push(format!("its limit of memory held it back for {}: it read its program from the disk over and over", Millis(seconds * 1_000)));
-    }
+    notes.extend(run.thrashing.told());
     if run.had_all_pids {
         notes.push(format!(
             "the limit of {pids} {}",

@@ -27,10 +27,16 @@ pub struct Thrashing {
     last: Option<Sample>,
     stalled: Duration,
     /// How long it has waited for pages at its limit, in all.
-    pub held_back: Duration,
+    held_back: Duration,
 }
 
 impl Thrashing {
+    /// What its report says of it.
+    pub fn told(&self) -> Option<String> {
+        let time = prism_types::Millis(self.held_back.as_secs() * 1_000);
+        (time.0 > 1_000).then(|| format!("its limit of memory held it back for {time}: it read its program from the disk over and over"))
+    }
+
     /// `now` is none while it has room. `share`: thousandths of one processor that it may use. Answers whether it is to be ended.
     fn see(&mut self, now: Option<Sample>, share: u32) -> bool {
         let stalled = std::mem::take(&mut self.stalled);

@@ -50,10 +50,12 @@ pub(super) fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Op
             && (other.kind, other.counts.completed) == (run.kind, run.counts.total);
         let top = other.labels.get(WRITES_LABEL);
         let top = Path::new(top.map_or("/", String::as_str));
-        let writes = written(file).any(|path| path.starts_with(top) || top.starts_with(path));
+        let same_size = (other.kind, other.counts.total) == (run.kind, run.counts.total);
+        // A plain process may have written anywhere.
+        let writes = written(file).any(|path| path.starts_with(top) || top.starts_with(path))
+            || file.isolation == IsolationSpec::None && top.is_absolute() && same_size;
         // Commands without a name have one in common, and may have nothing else.
-        let is_related =
-            run.name != UNNAMED || (other.kind, other.counts.total) == (run.kind, run.counts.total);
+        let is_related = run.name != UNNAMED || same_size;
         is_later
             && is_related
             && other.namespace == run.namespace

@@ -126,6 +126,11 @@ const TAKE_TEXT: &[&str] = &[
 
 /// What runs a text for the shell: the one that its first line names with `#!`, else `sh`.
 pub(crate) fn command_of(text: &str) -> Vec<String> {
+    // Written on Windows. Among plain line ends such a one is meant.
+    let text = &*match text.matches('\n').count() == text.matches("\r\n").count() {
+        true => text.replace("\r\n", "\n"),
+        false => text.to_owned(),
+    };
     let first = text.strip_prefix("#!").and_then(|rest| rest.lines().next());
     let words = first.unwrap_or_default().split_whitespace();
     let words = words.filter(|word| *word != "-S").chain(["-c", text]);

@@ -44,17 +44,12 @@ impl Submission {
         self.reading(INPUT, is_pipe)
     }
 
-    /// The same with a file of the machine that runs it, of any size. `version` tells its content from others that it may have.
+    /// The same with a file of the machine that runs it, of any size.
     ///
     /// # Errors
     /// As [`Submission::with_stdin`].
-    pub fn with_stdin_at(
-        mut self,
-        path: &str,
-        version: &str,
-        is_pipe: bool,
-    ) -> Result<Self, String> {
-        self.add(INPUT, 0o644, version.into());
+    pub fn with_stdin_at(mut self, path: &str, is_pipe: bool) -> Result<Self, String> {
+        self.add(INPUT, 0o644, Vec::new());
         self.spec.volumes.push(VolumeSpec {
             path: path.to_owned(),
             at: format!("{TASK_DIR}/{LARGE_INPUT}"),

@@ -107,6 +107,13 @@ fn words_of(text: &str) -> String {
         }
         (words, after) = (format!("{words} {}", next.trim_start()), rest);
     }
+    if let Some(cause) = after
+        .iter()
+        .rev()
+        .find_map(|line| line.trim_start().strip_prefix("[cause]: "))
+    {
+        return format!("{words}: {cause}");
+    }
     // The tidyverse says in the next line what it is about.
     if let Some(detail) = after
         .first()

@@ -454,6 +454,8 @@ fn the_failed_step_of_a_pipe_is_found() {
     for error in [
         "b.c:(.text+0xa): undefined reference to `f'",
         "make: *** No rule to make target 'x'.  Stop.",
+        "mlr: CSV header/data length mismatch 2 != 3",
+        "fatal error: runtime: cannot allocate memory",
         "iconv: illegal input sequence at position 3",
         "a.mp4: Invalid data found when processing input",
     ] {
@@ -492,4 +494,13 @@ fn a_warning_of_lost_values_is_told() {
     let lost = "scheduled core 2 encountered error in user code";
     let said = format!("Warning message:\nIn mclapply(1:8, f) :\n  {lost}\n");
     assert_eq!(prism_types::passed_error(&said), Some(lost));
+}
+
+#[test]
+fn the_cause_of_an_error_of_node_is_told() {
+    let said = "TypeError: fetch failed\n    at x {\n  [cause]: Error: connect ECONNREFUSED\n}\n";
+    assert_eq!(
+        telling_words(said),
+        "TypeError: fetch failed: Error: connect ECONNREFUSED"
+    );
 }

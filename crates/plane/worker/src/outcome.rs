@@ -75,7 +75,9 @@ pub(crate) fn collect(
         // Of a beam that is told above, by its metric.
         note_passed_over(&mut report, &last, beside_text.take());
     }
-    if let Some(why) = errors::note(&report, || last_words(&read(Stream::Stderr, WORDS_MAX))) {
+    if let Some(why) = errors::note(&report, || {
+        without_colours(&String::from_utf8_lossy(&read(Stream::Stderr, WORDS_MAX)))
+    }) {
         add(&mut report.detail, &why);
     }
     let result = result_of(last, metric, &mut report.detail);

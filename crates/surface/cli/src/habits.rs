@@ -36,6 +36,12 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let mut all = [of_work(submission), of_earlier(spec), of_volumes(spec)].concat();
     all.extend(of_windows(submission));
+    if texts(spec).any(|text| text.contains("\r\n")) {
+        all.push(
+            "its command has line ends of Windows (CR LF), which a shell takes for a part of words"
+                .to_owned(),
+        );
+    }
     all.extend(crate::volumes::doubts(spec));
     if spec.isolation == IsolationSpec::Sandbox {
         all.extend(crate::links::doubt(spec));

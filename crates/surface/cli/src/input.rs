@@ -72,13 +72,8 @@ pub fn give(
     let given = match read.map_err(|e| refused(&format!("cannot be read: {e}")))? as u64 {
         0 => Ok(job),
         size if size + STARTER_MAX <= room || !runs_here() => job.with_stdin(first, !is_file()),
-        _ => {
-            let named = matches!(found, Input::Whole(_))
-                .then(large::in_place)
-                .flatten();
-            let kept = named.map_or_else(|| large::spooled(first.chain(reader), out), Ok);
-            kept.and_then(|kept| job.with_stdin_at(&kept.path, &kept.version, !is_file()))
-        }
+        _ => large::spooled(first.chain(reader), out)
+            .and_then(|path| job.with_stdin_at(&path, !is_file())),
     };
     given.map_err(|why| refused(&why))
 }

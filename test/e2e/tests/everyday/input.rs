@@ -191,3 +191,17 @@ for n in 1 2 3 4; do prismctl run -- wc -l < $n > $n.out & done; wait
 same "$(cat ?.out | xargs)" '1 1 0 0'"#,
     );
 }
+
+#[test]
+fn large_input_stays_the_same_when_its_file_is_written_over() {
+    Place::new().bash(
+        r#"mkdir v; seq 2500000 > v/log
+prismctl run --array 2 --concurrency 1 --volume v -- 'echo > v/log; wc -l' < v/log
+same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
+    );
+}
+
+#[test]
+fn line_ends_of_windows_in_a_command_do_not_matter() {
+    Place::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
+}

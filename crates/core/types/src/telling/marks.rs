@@ -105,7 +105,12 @@ pub(super) fn is_surely_error(line: &str) -> bool {
     let has_subject = line
         .split_once(": ")
         .is_some_and(|(subject, _)| !subject.contains(' '));
-    let is_said = has_subject && FAILURES.iter().any(|words| small.contains(words));
+    let is_said = has_subject && FAILURES.iter().any(|words| small.contains(words))
+        || names_program(line)
+            && complains(line)
+            && !["no error", "no fail", " 0 "]
+                .iter()
+                .any(|none| small.contains(none));
     !is_figure && (is_marked(line) || is_said)
 }
 

@@ -25,7 +25,11 @@ pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .or_else(|| after_python(lines))
         .or_else(|| python(lines))
         .or_else(|| panic(lines))
-        .or_else(|| last(lines, |line| line.starts_with("panic: ")))
+        .or_else(|| {
+            last(lines, |line| {
+                line.starts_with("panic: ") || line.starts_with("fatal error: ")
+            })
+        })
         .or_else(|| {
             last(lines, |line| {
                 line.starts_with("# There is insufficient memory")

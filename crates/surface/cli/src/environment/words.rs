@@ -69,6 +69,13 @@ pub const NO_PROCESS: &[&str] = &[
 /// What programs say that found no network.
 pub const NO_NETWORK: &[&str] = &[
     "Failed to connect",
+    "ECONNREFUSED",
+    "ENOTFOUND",
+    "EAI_AGAIN",
+    "ENETUNREACH",
+    "UnknownHostException",
+    "dial tcp",
+    "unable to resolve host",
     "Connection refused",
     "Could not resolve host",
     "Name or service not known",

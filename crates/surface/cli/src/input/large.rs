@@ -1,9 +1,8 @@
-//! Standard input that is too large to be sent along, for a run on this machine. Each task and each attempt reads all of it, so it is a
-//! file: the one that it came from, or a copy for as long as the run lasts.
+//! Standard input that is too large to be sent along, for a run on this machine. Each task and each attempt reads all of it, so it is
+//! copied for as long as the run lasts: a file too, which may be rotated or written meanwhile.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -19,26 +18,8 @@ const PIECE: u64 = 1 << 20;
 /// The copy of this process, with a shared lock against its removal.
 static HELD: OnceLock<File> = OnceLock::new();
 
-/// A file with the input.
-pub(super) struct InputFile {
-    pub path: String,
-    /// Differs when the content does.
-    pub version: String,
-}
-
-/// The file that standard input is, if this account can open it by its name.
-pub(super) fn in_place() -> Option<InputFile> {
-    let own = Path::new("/proc/self/fd/0");
-    let (path, own) = (own.read_link().ok()?, own.metadata().ok()?);
-    let named = File::open(&path).ok()?.metadata().ok()?;
-    ((named.dev(), named.ino()) == (own.dev(), own.ino())).then_some(InputFile {
-        path: path.to_str()?.to_owned(),
-        version: format!("{} {}.{}", own.len(), own.ctime(), own.ctime_nsec()),
-    })
-}
-
-/// Copies it. The error follows the words "standard input".
-pub(super) fn spooled(input: impl Read, out: &Out) -> Result<InputFile, String> {
+/// Copies it, and answers where to: a path that tells its content from any other. The error follows the words "standard input".
+pub(super) fn spooled(input: impl Read, out: &Out) -> Result<String, String> {
     let folder = folder().ok_or("cannot be kept: set XDG_STATE_HOME")?;
     remove_spooled();
     spool(input, &folder, out).map_err(|e| format!("cannot be kept in {}: {e}", folder.display()))
@@ -54,7 +35,7 @@ fn lock(folder: &Path) -> io::Result<File> {
     lock.lock().map(|()| lock)
 }
 
-fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<InputFile> {
+fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<String> {
     dirs::make_private(folder)?;
     let part = folder.join(format!(
         "part-{}-{}",
@@ -66,9 +47,9 @@ fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<InputFile> {
         let file = File::create_new(&part)?;
         file.lock().map(|()| file)?
     };
-    let version = copy(input, &mut file, folder, out)?;
+    let digest = copy(input, &mut file, folder, out)?;
     // By its content, so that the same command goes on with the same run.
-    let path = folder.join(&version);
+    let path = folder.join(digest);
     let _turn = lock(folder)?;
     drop(file);
     match path.exists() {
@@ -77,8 +58,7 @@ fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<InputFile> {
     }
     let held = File::open(&path)?;
     HELD.get_or_init(|| held).lock_shared()?;
-    let path = path.canonicalize()?.display().to_string();
-    Ok(InputFile { path, version })
+    Ok(path.canonicalize()?.display().to_string())
 }
 
 /// Answers the digest.

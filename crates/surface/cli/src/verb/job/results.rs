@@ -88,16 +88,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     }
     match out.format {
         Format::Json => out.print(if first { "[]\n" } else { "\n]\n" })?,
-        Format::Table if first && state.is_some() => {
-            out.note(&format!(
-                "no task is {}",
-                state.as_deref().unwrap_or_default()
-            ));
-        }
-        Format::Table if first => match unfinished(&args.job, server).await {
-            Some(why) => out.note(&format!("there are no results yet: {why}")),
-            None => out.note("there are no results"),
-        },
+        Format::Table if first => out.note(&why_none(&args.job, state.as_deref(), server).await),
         Format::Table if headed && !part.is_empty() => {
             out.table(&table(&part).without_headers())?
         }
@@ -141,6 +132,16 @@ async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<u64, Failure
         ));
     }
     Ok(counts.done())
+}
+
+async fn why_none(job: &str, state: Option<&str>, server: &Server) -> String {
+    if let Some(state) = state {
+        return format!("no task is {state}");
+    }
+    match unfinished(job, server).await {
+        Some(why) => format!("there are no results yet: {why}"),
+        None => "there are no results".to_owned(),
+    }
 }
 
 /// How a job stands that is not over.

@@ -456,6 +456,9 @@ fn the_failed_step_of_a_pipe_is_found() {
         "make: *** No rule to make target 'x'.  Stop.",
         "mlr: CSV header/data length mismatch 2 != 3",
         "fatal error: runtime: cannot allocate memory",
+        "Program received signal SIGFPE: Floating-point exception",
+        "job.sh: line 3: 17 Bus error ./solver",
+        "b/5: Command not found.",
         "iconv: illegal input sequence at position 3",
         "a.mp4: Invalid data found when processing input",
     ] {

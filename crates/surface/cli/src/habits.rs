@@ -152,7 +152,7 @@ fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
         .iter()
         .any(|program| line.contains(program));
     let of_parallel = [
-        "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}", "{item%", "{item#", "{item.", "/{}",
+        "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}", "{item%", "{item#", "{item.", "/{}", " {}.",
     ];
     let stays = |word: &&str| {
         line.match_indices(*word)

@@ -20,6 +20,7 @@ const MARKS: &[&str] = &[
     "No space left on device",
     "Read-only file system",
     "Segmentation fault",
+    ": Command not found",
 ];
 
 /// Parts of the words with which programs complain, in small letters.
@@ -86,6 +87,21 @@ const FAILURES: &[&str] = &[
     "unterminated ",
 ];
 
+/// How shells and runtimes tell of a program that a signal has ended.
+const CRASHES: &[&str] = &[
+    "(core dumped)",
+    "Bus error",
+    "Floating exception",
+    "Floating point exception",
+    "Illegal instruction",
+    "Memory fault",
+    "Program received signal",
+    "Segmentation fault",
+    "stack smashing detected",
+    "terminate called ",
+    ": Assertion `",
+];
+
 /// So many lines of chatter may follow an error; one before more was probably got over.
 pub(super) const CHATTER_MAX: usize = 8;
 
@@ -111,7 +127,8 @@ pub(super) fn is_surely_error(line: &str) -> bool {
             && !["no error", "no fail", " 0 "]
                 .iter()
                 .any(|none| small.contains(none));
-    !is_figure && (is_marked(line) || is_said)
+    let has_crashed = CRASHES.iter().any(|words| line.contains(words));
+    has_crashed || !is_figure && (is_marked(line) || is_said)
 }
 
 /// What R's `parallel`, scikit-learn and others only warn of, though values are missing.
@@ -147,7 +164,8 @@ pub(super) fn is_of_input(line: &str) -> bool {
 pub(super) fn names_program(line: &str) -> bool {
     let is_name = |name: &str| {
         name.chars()
-            .all(|c| c.is_ascii_lowercase() || "./_-".contains(c))
+            .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "./_-".contains(c))
+            && !name.starts_with(|c: char| c.is_ascii_digit())
     };
     line.split_once(": ").is_some_and(|(name, _)| is_name(name))
 }

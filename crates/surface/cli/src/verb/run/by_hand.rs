@@ -5,7 +5,7 @@ use std::io::{Seek, Write};
 use prism_api::Stream;
 use prism_client::LogsQuery;
 use prism_spec::Work;
-use prism_types::{TaskState, may_lack_work};
+use prism_types::{Reason, TaskState, may_lack_work};
 
 use super::drive::Drive;
 use super::result;
@@ -89,7 +89,7 @@ pub async fn until_over(
         }
     };
     let mut follow = job::Follow::unseen();
-    let (printed, _, _) = tokio::try_join!(
+    let followed = tokio::try_join!(
         job::follow_output(
             server,
             (id, 0),
@@ -107,7 +107,17 @@ pub async fn until_over(
             async |piece: &[u8]| { out.own(true, &mut errors, piece).await }
         ),
         follow.until_over(server, id, drive.often),
-    )?;
+    );
+    let printed = match followed {
+        // It was cancelled before it began.
+        Err(e) if e.reason() == Some(Reason::WrongState) => {
+            return follow
+                .until_over(server, id, drive.often)
+                .await
+                .map(|_| true);
+        }
+        followed => followed?.0,
+    };
     if let Some(mut kept) = kept {
         kept.rewind()?;
         let copy = move || std::io::copy(&mut kept, &mut crate::stdio::stdout());

@@ -41,8 +41,8 @@ pub use scope::{Noun, Scope, Verb};
 pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};
 pub use telling::{
-    ERROR_PASSED, error_in_output, passed_error, since_error, telling, telling_line, telling_with,
-    telling_words,
+    ERROR_PASSED, NO_MEMORY, error_in_output, passed_error, since_error, telling, telling_line,
+    telling_with, telling_words,
 };
 pub use time::{Millis, TimeMs, parse_duration};
 

@@ -47,6 +47,21 @@ pub fn telling_words(text: &str) -> String {
     }
 }
 
+/// What programs say that were refused memory.
+pub const NO_MEMORY: &[&str] = &[
+    "MemoryError",
+    "Cannot allocate memory",
+    "couldn't allocate memory",
+    "cannot allocate memory",
+    "memory exhausted",
+    "bad_alloc",
+    "cannot allocate vector",
+    "Unable to allocate",
+    // Java, which says the one on standard error and the other on standard output.
+    "error='Not enough space'",
+    "insufficient memory for the Java Runtime",
+];
+
 /// Before a [`passed_error`] in what is told of a task.
 pub const ERROR_PASSED: &str = "it ended with 0 after this on standard error: ";
 

@@ -40,6 +40,8 @@ pub struct Config {
     /// Whether tasks that ask for no disk have their files on it too. The worker finds out by itself: nothing would count them in memory,
     /// and where that space is full a program may go on without what it could not write.
     pub files_on_disk: bool,
+    /// Whether a task at its limit is refused memory rather than killed. The worker finds out by itself.
+    pub refuses_memory: bool,
     /// Whether sandboxes have their files in memory where the disk can carry none: for a node whose work ends with it.
     pub sandboxes_in_memory: bool,
     /// Memory in use, as a share of all, above which nothing new is started (0 to 1). Default 0.8.
@@ -76,6 +78,7 @@ impl Config {
             plain_instead: PlainInstead::None,
             passes_own_env: false,
             files_on_disk: false,
+            refuses_memory: false,
             sandboxes_in_memory: false,
             pressure_memory: 0.8,
             pressure_disk: 0.95,

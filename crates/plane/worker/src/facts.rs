@@ -64,13 +64,12 @@ pub fn lacking(capabilities: &[Capability]) -> PlainInstead {
 
 /// Whether files in memory would count as nobody's, and can be on disk instead.
 pub fn keeps_files_on_disk(capabilities: &[Capability]) -> bool {
-    let works = |name: &str| {
-        capabilities
-            .iter()
-            .find(|c| c.name == name)
-            .map(|c| c.works)
-    };
-    works(GROUPS) == Some(false) && works(ON_DISK) == Some(true)
+    lacks_groups(capabilities) && capabilities.iter().any(|c| c.name == ON_DISK && c.works)
+}
+
+/// Whether no control group limits memory.
+pub fn lacks_groups(capabilities: &[Capability]) -> bool {
+    capabilities.iter().any(|c| c.name == GROUPS && !c.works)
 }
 
 /// What this machine can offer: its processors, its memory less a tenth, the free space of its disk.

@@ -30,6 +30,8 @@ const IN_SANDBOX: &[(&str, &str)] = &[
     ("OMPI_ALLOW_RUN_AS_ROOT", "1"),
     ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1"),
 ];
+/// `tar` too takes itself for root, and would give files to owners that an ordinary account does not have.
+const WITHOUT_ROOT: (&str, &str) = ("TAR_OPTIONS", "--no-same-owner");
 /// Open MPI 4 and 5 would bind the ranks of every task to the machine's first processors.
 const UNBOUND: &[(&str, &str)] = &[
     ("OMPI_MCA_hwloc_base_binding_policy", "none"),
@@ -177,6 +179,18 @@ fn command<'a>(
     Ok(command)
 }
 
+/// Variables of a task that its image and its job may set otherwise.
+fn usual_env(isolation: Isolation) -> Vec<(String, String)> {
+    let of_account = (!rustix::process::geteuid().is_root()).then_some(&WITHOUT_ROOT);
+    let in_sandbox = IN_SANDBOX
+        .iter()
+        .chain(of_account)
+        .filter(|_| isolation == Isolation::Sandboxed);
+    let all = in_sandbox.chain(UNBOUND);
+    all.map(|(name, value)| ((*name).into(), (*value).into()))
+        .collect()
+}
+
 /// What to launch for a task.
 pub(crate) fn task(
     config: &Config,
@@ -200,13 +214,7 @@ pub(crate) fn task(
     } else {
         command.env
     };
-    let in_sandbox = IN_SANDBOX
-        .iter()
-        .filter(|_| isolation == Isolation::Sandboxed);
-    let usual = in_sandbox
-        .chain(UNBOUND)
-        .map(|(name, value)| ((*name).into(), (*value).into()));
-    let image_env = merged(usual.collect(), image_env);
+    let image_env = merged(usual_env(isolation), image_env);
     let mut inline: Vec<InlineFile> = command
         .inline_files
         .into_iter()

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use prism_link::{Stream, TaskOutcome};
 use prism_spec::Last;
-use prism_types::{RunReport, StopCause, TaskRef, error_in_output, telling_line};
+use prism_types::{NO_MEMORY, RunReport, StopCause, TaskRef, error_in_output, telling_line};
 
 use crate::logs;
 use crate::metrics::Wanted;
@@ -101,6 +101,19 @@ pub(crate) fn collect(
         report,
         result,
         tail,
+    }
+}
+
+/// Without control groups the kernel kills nothing at a task's limit: only its last words tell.
+pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
+    let (report, told) = (&mut outcome.report, telling_line(&outcome.tail));
+    if report.cause == StopCause::None && NO_MEMORY.iter().any(|words| told.contains(words)) {
+        report.cause = StopCause::OutOfMemory;
+        let told = &told[..told.floor_char_boundary(200)];
+        add(
+            &mut report.detail,
+            &format!("raise `resources.memory`, which here counts what a program reserves: {told}"),
+        );
     }
 }
 

@@ -200,6 +200,7 @@ impl Worker {
             config.plain_instead = facts::lacking(&capabilities);
         }
         config.sandboxes_in_memory &= facts::lacking(&capabilities) == PlainInstead::WithDisk;
+        config.refuses_memory = facts::lacks_groups(&capabilities);
         config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
         let table = config.data_dir.join("sandboxes");
         let table = Table::load(&table).map_err(|e| match e.kind() {

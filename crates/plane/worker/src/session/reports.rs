@@ -277,7 +277,11 @@ impl Reports {
                     Err(e) => not_removed(scratch, &e),
                 }
             }
-            outcome::collect(task, report, &logs, &wanted.unwrap_or_default())
+            let mut outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
+            if shared.config.refuses_memory {
+                outcome::name_refused_memory(&mut outcome);
+            }
+            outcome
         });
         match is_quick {
             true => self.quick.push(collect),

@@ -25,18 +25,7 @@ pub const MISSING: &[&str] = &[
     "in @INC",
 ];
 
-/// What programs say that were refused memory.
-pub const NO_MEMORY: &[&str] = &[
-    "MemoryError",
-    "Cannot allocate memory",
-    "couldn't allocate memory",
-    "bad_alloc",
-    "cannot allocate vector",
-    "Unable to allocate",
-    // Java, which says the one on standard error and the other on standard output.
-    "error='Not enough space'",
-    "insufficient memory for the Java Runtime",
-];
+pub use prism_types::NO_MEMORY;
 
 /// What Python, ssh and gpg say of a socket whose path has more than 107 bytes.
 pub const NO_SOCKET: &[&str] = &[

@@ -119,6 +119,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
         NodeCommand::Info { node } => {
             let answer = server.ask(Ask::new(Op::NodeGet).at(node)).await?;
             one(&answer, out)?;
+            note_lately(&answer, server, out).await;
         }
         NodeCommand::Drain {
             node,
@@ -416,4 +417,18 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
         ]);
     }
     t
+}
+
+/// Says what went wrong on a node in the last hour, which its state does not show.
+async fn note_lately(node: &serde_json::Value, server: &Server, out: &Out) -> Option<()> {
+    let id = node["id"]
+        .as_str()
+        .filter(|_| out.format == crate::output::Format::Table)?;
+    let why = server.explain(id).await.ok()?;
+    let lately = why["summary"]
+        .as_str()?
+        .split("; ")
+        .filter(|part| part.contains("last hour"));
+    lately.for_each(|part| out.note(part));
+    Some(())
 }

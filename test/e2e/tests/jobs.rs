@@ -327,3 +327,16 @@ fn a_million_tasks_are_accepted_in_one_small_request() {
     server.ctl(&["job", "cancel", &id]).expect(0);
     assert_eq!(server.finished(&id)["status"], "CANCELLED");
 }
+
+#[test]
+fn too_little_memory_is_the_reason_also_without_control_groups() {
+    Place::new().bash(r#"fails out_of_memory prismctl run -- python3 -c 'b"x" * (1 << 30)'"#);
+}
+
+#[test]
+fn an_archive_of_any_owner_is_unpacked() {
+    Place::new().bash(
+        r#"echo one > a; tar --owner 1234 -cf a.tar a
+same "$(prismctl run --file a.tar -- 'tar xf a.tar && tar cf b.tar a && cat a')" one"#,
+    );
+}

@@ -205,11 +205,3 @@ same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
 fn line_ends_of_windows_in_a_command_do_not_matter() {
     Place::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
 }
-
-#[test]
-fn an_archive_of_any_owner_is_unpacked() {
-    Place::new().bash(
-        r#"echo one > a; tar --owner 1234 -cf a.tar a
-same "$(prismctl run --file a.tar -- 'tar xf a.tar && tar cf b.tar a && cat a')" one"#,
-    );
-}

@@ -73,11 +73,6 @@ prismctl job logs command --all 2>&1 >/dev/null | grep 'No such file'"#,
 }
 
 #[test]
-fn too_little_memory_is_the_reason_also_without_control_groups() {
-    Place::new().bash(r#"fails out_of_memory prismctl run -- python3 -c 'b"x" * (1 << 30)'"#);
-}
-
-#[test]
 fn a_node_tells_of_the_tasks_that_failed_on_it() {
     Server::start().bash(
         r#"ends 1 prismctl run --array 2 -- false

@@ -107,17 +107,6 @@ fn a_task_that_fails_is_tried_again_as_often_as_said_and_no_oftener() {
 #[test]
 fn each_way_to_fail_has_its_own_reason() {
     let server = SERVER.get();
-    // Without control groups there is a limit for each process, at which memory is refused to it; it sees that and fails.
-    let checks = server.ctl(&["doctor", "-o", "json"]).expect(0).json();
-    let grouped = checks["checks"].as_array().is_some_and(|all| {
-        all.iter()
-            .any(|c| c["name"] == "cgroup-memory" && c["works"] == true)
-    });
-    let memory = if grouped {
-        "out_of_memory"
-    } else {
-        "exit_code"
-    };
     let python = "exec python3 -c 'x = bytearray(1 << 28); print(len(x))'";
     for (name, command, more, reason) in [
         ("signalled", "kill -KILL $$", json!({}), "signal"),
@@ -127,7 +116,7 @@ fn each_way_to_fail_has_its_own_reason() {
             json!({"timeout": "300ms"}),
             "timeout",
         ),
-        ("too-much", python, json!({}), memory),
+        ("too-much", python, json!({}), "out_of_memory"),
     ] {
         let result = only_result(&server, &job(name, command, more));
         assert_eq!(result["reason"], reason, "{name}: {result}");
@@ -326,11 +315,6 @@ fn a_million_tasks_are_accepted_in_one_small_request() {
     assert_eq!(view["counts"]["total"], 1_000_000);
     server.ctl(&["job", "cancel", &id]).expect(0);
     assert_eq!(server.finished(&id)["status"], "CANCELLED");
-}
-
-#[test]
-fn too_little_memory_is_the_reason_also_without_control_groups() {
-    Place::new().bash(r#"fails out_of_memory prismctl run -- python3 -c 'b"x" * (1 << 30)'"#);
 }
 
 #[test]

@@ -49,6 +49,7 @@ impl Submission {
     /// # Errors
     /// As [`Submission::with_stdin`].
     pub fn with_stdin_at(mut self, path: &str, is_pipe: bool) -> Result<Self, String> {
+        // `has_stdin` goes by this file.
         self.add(INPUT, 0o644, Vec::new());
         self.spec.volumes.push(VolumeSpec {
             path: path.to_owned(),

@@ -68,7 +68,10 @@ pub fn give(
     let sent: u64 = job.blobs.values().map(|blob| blob.len() as u64).sum();
     let room = limits::CONTENTS_MAX.saturating_sub(sent);
     let mut first = Vec::new();
-    let read = reader.by_ref().take(room + 1).read_to_end(&mut first);
+    let read = reader
+        .by_ref()
+        .take(limits::CONTENTS_MAX + 1)
+        .read_to_end(&mut first);
     let given = match read.map_err(|e| refused(&format!("cannot be read: {e}")))? as u64 {
         0 => Ok(job),
         size if size + STARTER_MAX <= room || !runs_here() => job.with_stdin(first, !is_file()),

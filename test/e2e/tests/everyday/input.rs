@@ -59,6 +59,7 @@ fn input_of_any_size_is_taken_without_a_server() {
     Server::start().bash(
         r#"seq 2500000 > long; sum=$(cksum < long)
 fails 'standard input is too large' prismctl run -- cksum < long
+head -c 10000000 long > half; same "$(prismctl run --file half -- wc -c < half)" 10000000
 for how in sandbox none; do
     same "$(prismctl run --local --isolation $how -- cksum < long)" "$sum"
     same "$(cat long | prismctl run --local --isolation $how -- cksum)" "$sum"

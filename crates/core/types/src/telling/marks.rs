@@ -138,11 +138,11 @@ pub(super) fn tells_of_lost_work(line: &str) -> bool {
         "resulted in an error",
         "did not deliver",
         "fits failed out of",
-        "annot allocate",
-        "MemoryError",
-        "memory exhausted",
     ];
-    words.iter().any(|words| line.contains(words))
+    words
+        .iter()
+        .chain(super::NO_MEMORY)
+        .any(|words| line.contains(words))
 }
 
 pub(super) fn complains(line: &str) -> bool {

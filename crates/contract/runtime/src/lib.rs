@@ -16,7 +16,7 @@ pub use volume::Volume;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use prism_types::{Bytes, MilliCpu, Millis, RunId, RunReport, TimeMs};
+use prism_types::{Bytes, Env, MilliCpu, Millis, RunId, RunReport, TimeMs};
 use serde::{Deserialize, Serialize};
 
 /// What the root file system of a run is made of.
@@ -91,7 +91,7 @@ pub struct Program {
     /// Program and arguments; the program is looked up in the sandbox's PATH if it has no slash. Never empty.
     pub argv: Vec<String>,
     /// The whole environment (nothing is inherited); names without `=` and NUL.
-    pub env: Vec<(String, String)>,
+    pub env: Env,
     /// Working directory inside, absolute; made if missing.
     pub cwd: String,
     /// Whether standard input is a pipe fed by [`Runtime::input`] (else `/dev/null`).

@@ -2,7 +2,7 @@
 
 use prism_types::JobId;
 
-use crate::expand::{InlineFile, TaskCommand, filled, of_its_share, set};
+use crate::expand::{InlineFile, TaskCommand, filled, of_its_share};
 use crate::job::{FileSpec, JobSpec};
 use crate::placeholder::{fill, names};
 use crate::search::Chosen;
@@ -33,8 +33,8 @@ impl JobSpec {
             let aggregate = sweep.aggregate.as_ref()?;
             let mut task = self.base(aggregate.command.clone());
             for (name, value) in of_its_share(self.resources_of(index).cpu) {
-                if !self.env.contains_key(&name) {
-                    set(&mut task.env, &name, value);
+                if !self.env.contains_key(name) {
+                    task.env.set(name, value);
                 }
             }
             self.fill_env(&mut task, sweep, |_| None);
@@ -53,7 +53,7 @@ impl JobSpec {
         let parent = chosen.and_then(|chosen| chosen.parent);
         for (name, beam) in [("PRISM_CHECKPOINT", Some(index)), ("PRISM_RESTORE", parent)] {
             if let Some(path) = beam.and_then(|beam| self.checkpoint(job, beam)) {
-                set(&mut task.env, name, path);
+                task.env.set(name, path);
             }
         }
         Some(task)
@@ -70,8 +70,8 @@ impl JobSpec {
             let parameters = sweep.parameters();
             let lacks = |used: &str| value(used).is_none() && parameters.iter().any(|p| p == used);
             match names(text).any(lacks) {
-                true => task.env.retain(|(known, _)| known != name),
-                false => set(&mut task.env, name, fill(text, false, value)),
+                true => task.env.remove(name),
+                false => task.env.set(name, fill(text, false, value)),
             }
         }
     }
@@ -85,11 +85,11 @@ impl JobSpec {
         let mut task = self.base(arguments(runner, point, index));
         add_files(&mut task.files, &runner.files);
         let params = object(point);
-        set(&mut task.env, "PRISM_RUNNER", runner.name.clone());
+        task.env.set("PRISM_RUNNER", &runner.name);
         for (name, value) in point {
-            set(&mut task.env, &variable(name), plain(value));
+            task.env.set(&variable(name), plain(value));
         }
-        set(&mut task.env, "PRISM_PARAMS", params.clone());
+        task.env.set("PRISM_PARAMS", &params);
         task.inline_files.push(InlineFile {
             path: "params.json".to_owned(),
             content: (params + "\n").into_bytes(),

@@ -1,6 +1,6 @@
 //! What a task is: program, environment and files, from the spec and the task's index alone.
 
-use prism_types::{GRACE, GRACE_VARIABLE, JobId, MilliCpu, fence_of, grace_text};
+use prism_types::{Env, GRACE, GRACE_VARIABLE, JobId, MilliCpu, fence_of, grace_text};
 use serde_json::Value;
 
 use crate::job::{FileSpec, JobSpec, Work};
@@ -32,7 +32,7 @@ pub struct TaskCommand<'a> {
     /// Program and arguments, placeholders filled in.
     pub argv: Vec<String>,
     /// The whole environment, each name once.
-    pub env: Vec<(String, String)>,
+    pub env: Env,
     /// Where it runs.
     pub cwd: &'static str,
     /// Files sent along, to be put beneath `cwd`.
@@ -78,45 +78,34 @@ impl JobSpec {
             Work::List { tasks } => {
                 let listed = tasks.get(usize::try_from(index).ok()?)?;
                 let mut task = self.plain(&listed.command, index, None);
-                for (name, value) in &listed.env {
-                    set(&mut task.env, name, value.clone());
-                }
+                task.env.extend(&listed.env);
                 task
             }
             Work::Sweep(sweep) => self.sweep_task(sweep, job, index, chosen)?,
         };
-        let own = [
-            ("PRISM_JOB_ID", job.to_string()),
-            ("PRISM_JOB_NAME", self.name.to_string()),
-            ("PRISM_TASK_INDEX", index.to_string()),
-            ("PRISM_TASK_COUNT", self.task_count().to_string()),
-            ("PRISM_TASK_ATTEMPT", attempt.to_string()),
-            // It only grows, from attempt to attempt and from job to job: whoever knows a greater one may refuse this run.
-            ("PRISM_FENCE", fence_of(job, attempt).to_string()),
-            // The supervisor goes by it too.
-            (GRACE_VARIABLE, grace_text(self.grace.unwrap_or(GRACE))),
-        ];
-        for (name, value) in own {
-            set(&mut task.env, name, value);
-        }
+        let env = &mut task.env;
+        env.set("PRISM_JOB_ID", job);
+        env.set("PRISM_JOB_NAME", &self.name);
+        env.set("PRISM_TASK_INDEX", index);
+        env.set("PRISM_TASK_COUNT", self.task_count());
+        env.set("PRISM_TASK_ATTEMPT", attempt);
+        // It only grows, from attempt to attempt and from job to job: whoever knows a greater one may refuse this run.
+        env.set("PRISM_FENCE", fence_of(job, attempt));
+        // The supervisor goes by it too.
+        env.set(GRACE_VARIABLE, grace_text(self.grace.unwrap_or(GRACE)));
         if !self.task.is_empty() {
-            set(&mut task.env, "PRISM_TASK", self.task.clone());
+            env.set("PRISM_TASK", &self.task);
         }
         Some(task)
     }
 
     pub(crate) fn base(&self, argv: Vec<String>) -> TaskCommand<'_> {
-        let mut env = vec![
-            ("PATH".to_owned(), TASK_PATH.to_owned()),
-            ("HOME".to_owned(), TASK_DIR.to_owned()),
-            ("LANG".to_owned(), "C.UTF-8".to_owned()),
-            // What it prints is read while it runs, and kept when it is stopped.
-            ("PYTHONUNBUFFERED".to_owned(), "1".to_owned()),
-        ];
+        let mut env = Env::for_task();
+        env.extend([("PATH", TASK_PATH), ("HOME", TASK_DIR), ("LANG", "C.UTF-8")]);
+        // What it prints is read while it runs, and kept when it is stopped.
+        env.set("PYTHONUNBUFFERED", 1);
         env.extend(of_its_share(self.resources.cpu));
-        for (name, value) in &self.env {
-            set(&mut env, name, value.clone());
-        }
+        env.extend(&self.env);
         TaskCommand {
             argv,
             env,
@@ -135,7 +124,7 @@ impl JobSpec {
         let argv = filled(command, false, value);
         let mut task = self.base(argv);
         if let Some(item) = item {
-            set(&mut task.env, "PRISM_MAP_ITEM", item.to_owned());
+            task.env.set("PRISM_MAP_ITEM", item);
         }
         task
     }
@@ -162,19 +151,10 @@ pub fn point_json(point: &Point) -> Value {
 
 /// How programs are told of so many processors: they would begin a thread for each of the machine's, and these wait for each other while
 /// the limit holds them back.
-pub fn of_its_share(cpu: MilliCpu) -> impl Iterator<Item = (String, String)> {
+pub fn of_its_share(cpu: MilliCpu) -> impl Iterator<Item = (&'static str, impl std::fmt::Display)> {
     let many = cpu.0.div_ceil(1000);
     let names = if many == 0 { &[][..] } else { THREADS };
-    names
-        .iter()
-        .map(move |name| ((*name).to_owned(), many.to_string()))
-}
-
-pub(crate) fn set(env: &mut Vec<(String, String)>, name: &str, value: String) {
-    match env.iter_mut().find(|(n, _)| n == name) {
-        Some((_, old)) => *old = value,
-        None => env.push((name.to_owned(), value)),
-    }
+    names.iter().map(move |name| (*name, many))
 }
 
 /// Where a command in a sandbox works that is told `dir`: beneath [`TASK_DIR`], unless it begins at the root or at `~`.

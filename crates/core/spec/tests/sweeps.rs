@@ -128,8 +128,8 @@ fn a_beam_gets_its_point_in_four_ways() {
     let job = JobId::new(1, 2);
     let beam = spec.command_of(2, job, 3).unwrap();
     assert_eq!(beam.argv, ["run", "--lr=0.25", "a b", "{lr}", "one", "2"]);
-    let env: BTreeMap<_, _> = beam.env.iter().cloned().collect();
-    assert_eq!(env.len(), beam.env.len(), "each name once");
+    let env: BTreeMap<_, _> = beam.env.iter().collect();
+    assert_eq!(env.len(), beam.env.iter().len(), "each name once");
     let id = job.to_string();
     for (name, value) in [
         ("HOME", "/tmp"),
@@ -182,7 +182,7 @@ fn values_arrive_as_they_were_written() {
         let params = beam
             .env
             .iter()
-            .find(|(name, _)| name == "PRISM_PARAMS")
+            .find(|(name, _)| *name == "PRISM_PARAMS")
             .unwrap();
         assert!(params.1.parse::<Value>().is_ok(), "{params:?}");
         beam.argv[1].clone()
@@ -213,10 +213,7 @@ fn tasks_of_jobs_know_their_index_and_item() {
     assert_eq!(lines.spec.task_count(), 4);
     assert_eq!(argv(&lines.spec, 1)[1], "two words");
     let task = lines.spec.command_of(0, JobId::default(), 1).unwrap();
-    assert!(
-        task.env
-            .contains(&("PRISM_MAP_ITEM".to_owned(), "one".to_owned()))
-    );
+    assert_eq!(task.env.get("PRISM_MAP_ITEM"), Some("one"));
     let spec = submit(
         "job: a\ncommand: [echo]\nenv: {A: 1}\ntasks: [{env: {A: 2}}, {command: ls}]\n",
         &[],
@@ -225,7 +222,7 @@ fn tasks_of_jobs_know_their_index_and_item() {
     assert_eq!(argv(&spec, 0), ["echo"]);
     assert_eq!(argv(&spec, 1), ["sh", "-c", "ls"]);
     let task = spec.command_of(0, JobId::default(), 1).unwrap();
-    assert!(task.env.contains(&("A".to_owned(), "2".to_owned())));
+    assert_eq!(task.env.get("A"), Some("2"));
 }
 
 #[test]

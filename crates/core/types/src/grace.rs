@@ -1,6 +1,6 @@
 //! What a run that is ended has to save its work.
 
-use crate::Millis;
+use crate::{Env, Millis};
 
 /// It, unless a job says otherwise.
 pub const GRACE: Millis = Millis(5_000);
@@ -17,15 +17,15 @@ pub fn grace_text(grace: Millis) -> String {
 }
 
 /// What a program with these variables has.
-pub fn grace_of(env: &[(String, String)]) -> Millis {
-    let told = env.iter().find(|(name, _)| name == GRACE_VARIABLE);
-    told.and_then(|(_, text)| {
-        let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
-        Some(Millis(
-            whole.parse::<u64>().ok()? * 1_000 + part.parse::<u64>().ok()?,
-        ))
-    })
-    .unwrap_or(GRACE)
+pub fn grace_of(env: &Env) -> Millis {
+    env.get(GRACE_VARIABLE)
+        .and_then(|text| {
+            let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
+            Some(Millis(
+                whole.parse::<u64>().ok()? * 1_000 + part.parse::<u64>().ok()?,
+            ))
+        })
+        .unwrap_or(GRACE)
 }
 
 #[cfg(test)]
@@ -35,9 +35,9 @@ mod tests {
     #[test]
     fn it_comes_back() {
         for grace in [0, 30_000, 1_500, 7] {
-            let env = [(GRACE_VARIABLE.to_owned(), grace_text(Millis(grace)))];
+            let env = Env::from_iter([(GRACE_VARIABLE, grace_text(Millis(grace)))]);
             assert_eq!(grace_of(&env), Millis(grace));
         }
-        assert_eq!(grace_of(&[]), GRACE);
+        assert_eq!(grace_of(&Env::default()), GRACE);
     }
 }

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod env;
 mod fair;
 mod fault;
 mod grace;
@@ -21,6 +22,7 @@ mod states;
 mod telling;
 mod time;
 
+pub use env::Env;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};

@@ -88,15 +88,10 @@ fn plain_programs_start_alike_both_ways() {
         .as_mut()
         .unwrap()
         .env
-        .push(("Y".into(), "y".repeat(100_000)));
+        .set("Y", "y".repeat(100_000));
     for mut launch in [quick, forked] {
         launch.limits.nofile = 99;
-        launch
-            .program
-            .as_mut()
-            .unwrap()
-            .env
-            .push(("X".into(), "set".into()));
+        launch.program.as_mut().unwrap().env.set("X", "set");
         let report = node.run(launch);
         assert_eq!(report.exit, ExitStatus::Code(0), "{report:?}");
     }
@@ -298,7 +293,7 @@ fn makers_keep_nothing() {
         for (n, launch) in batch.iter_mut().enumerate() {
             let text = "x".repeat(n % 50 * 1000);
             let program = launch.program.as_mut().unwrap();
-            program.env.push(("PAYLOAD".into(), text));
+            program.env.set("PAYLOAD", text);
             if n % 3 == 0 {
                 program.argv[0] = "/no/such/program".into();
             }

@@ -132,13 +132,16 @@ impl Plan {
     ///
     /// # Errors
     /// When a text holds a NUL byte.
-    pub fn new(paths: &[String], argv: &[String], env: &[(String, String)]) -> io::Result<Self> {
+    pub fn new<'a>(
+        paths: &[String],
+        argv: &[String],
+        env: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> io::Result<Self> {
         let text = |s: &String| CString::new(s.as_str()).map_err(io::Error::from);
         Ok(Self {
             paths: paths.iter().map(text).collect::<Result<_, _>>()?,
             argv: argv.iter().map(text).collect::<Result<_, _>>()?,
             env: env
-                .iter()
                 .map(|(k, v)| CString::new(format!("{k}={v}")).map_err(io::Error::from))
                 .collect::<Result<_, _>>()?,
             sibling: false,

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use prism_spec::{TASK_DIR, TASK_PATH};
+use prism_types::Env;
 
 use crate::version_files::resolve_mise_shims;
 
@@ -180,16 +181,12 @@ static OTHERS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
         .collect()
 });
 
-/// A task's variables with those of this process.
-pub(crate) fn environment(mut env: Vec<(String, String)>) -> Vec<(String, String)> {
-    let usual = |(name, value): &(String, String)| name == "PATH" && value == TASK_PATH;
-    if let Some((path, own)) = env.iter_mut().find(|pair| usual(pair)).zip(PATH.as_ref()) {
-        path.1.clone_from(own);
+/// Adds the variables of this process to a task's.
+pub(crate) fn pass_on(env: &mut Env) {
+    if let Some(own) = PATH.as_ref().filter(|_| env.get("PATH") == Some(TASK_PATH)) {
+        env.set("PATH", own);
     }
     for (name, value) in OTHERS.iter() {
-        if env.iter().all(|(set, _)| set != name) {
-            env.push((name.clone(), value.clone()));
-        }
+        env.set_default(name, value);
     }
-    env
 }

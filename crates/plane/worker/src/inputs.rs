@@ -182,18 +182,19 @@ fn parts_of(spec: &JobSpec, index: u32) -> impl Iterator<Item = (String, &[FileS
         Some((_, runner)) => format!("runner-{runner}"),
         None => aggregate_part(spec),
     });
-    parts(spec).into_iter().rev().filter(move |(part, files)| {
+    let has_none = own.is_none() && spec.files.is_empty();
+    let all = if has_none { Vec::new() } else { parts(spec) };
+    all.into_iter().rev().filter(move |(part, files)| {
         !files.is_empty() && (part == COMMON || Some(part) == own.as_ref())
     })
 }
 
 /// The layers that task `index` gets, topmost first.
 pub(crate) fn layers(data_dir: &Path, job: JobId, spec: &JobSpec, index: u32) -> Vec<PathBuf> {
-    let base = dir(data_dir, job);
     let shares = |files: &[FileSpec]| files.iter().any(|file| !is_private(file, files));
     parts_of(spec, index)
         .filter(|(_, files)| shares(files))
-        .map(|(part, _)| base.join(part))
+        .map(|(part, _)| dir(data_dir, job).join(part))
         .collect()
 }
 

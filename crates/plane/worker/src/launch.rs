@@ -1,7 +1,7 @@
 //! From a task or sandbox spec to what the runtime is asked to launch.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use prism_link::AssignedTask;
 use prism_runtime::{
@@ -11,7 +11,7 @@ use prism_runtime::{
 use prism_spec::{
     ImageRef, IsolationSpec, JobSpec, SandboxSpec, TaskCommand, VolumeSpec, of_its_share,
 };
-use prism_types::{Bytes, JobId, Resources, RunId, SandboxId, TaskRef};
+use prism_types::{Bytes, Env, JobId, Resources, RunId, SandboxId, TaskRef};
 
 use crate::{Config, PlainInstead, inputs};
 
@@ -81,20 +81,11 @@ fn limits(config: &Config, resources: &Resources, pids: u32) -> Limits {
     }
 }
 
-/// `over` laid over `base` by name.
-fn merged(base: Vec<(String, String)>, over: Vec<(String, String)>) -> Vec<(String, String)> {
-    let mut env: Vec<_> = base
-        .into_iter()
-        .filter(|(k, _)| !over.iter().any(|(o, _)| o == k))
-        .collect();
-    env.extend(over);
-    env
-}
-
 /// What a task's machine is called inside.
 fn hostname(spec: &JobSpec, index: u32) -> String {
-    let name = format!("{}-{index}", spec.name);
-    name.chars().take(63).collect()
+    let mut name = format!("{}-{index}", spec.name);
+    name.truncate(name.floor_char_boundary(63));
+    name
 }
 
 /// How a task is kept apart here, and whether that is less than it asked for.
@@ -180,15 +171,14 @@ fn command<'a>(
 }
 
 /// Variables of a task that its image and its job may set otherwise.
-fn usual_env(isolation: Isolation) -> Vec<(String, String)> {
-    let of_account = (!rustix::process::geteuid().is_root()).then_some(&WITHOUT_ROOT);
+fn usual_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'static str)> {
+    static IS_ROOT: LazyLock<bool> = LazyLock::new(|| rustix::process::geteuid().is_root());
+    let of_account = (!*IS_ROOT).then_some(&WITHOUT_ROOT);
     let in_sandbox = IN_SANDBOX
         .iter()
         .chain(of_account)
-        .filter(|_| isolation == Isolation::Sandboxed);
-    let all = in_sandbox.chain(UNBOUND);
-    all.map(|(name, value)| ((*name).into(), (*value).into()))
-        .collect()
+        .filter(move |_| isolation == Isolation::Sandboxed);
+    in_sandbox.chain(UNBOUND).copied()
 }
 
 /// What to launch for a task.
@@ -209,12 +199,16 @@ pub(crate) fn task(
     let (isolation, plain_instead) = isolation(config, spec)?;
     let command = command(job, spec, task)?;
     let (image, image_env) = image(files, &spec.image)?;
-    let own_env = if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
-        crate::caller::environment(command.env)
-    } else {
-        command.env
-    };
-    let image_env = merged(usual_env(isolation), image_env);
+    let mut env = command.env;
+    if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
+        crate::caller::pass_on(&mut env);
+    }
+    for (name, value) in &image_env {
+        env.set_default(name, value);
+    }
+    for (name, value) in usual_env(isolation) {
+        env.set_default(name, value);
+    }
     let mut inline: Vec<InlineFile> = command
         .inline_files
         .into_iter()
@@ -241,7 +235,7 @@ pub(crate) fn task(
         scratch,
         program: Some(Program {
             argv: command.argv,
-            env: merged(image_env, own_env),
+            env,
             cwd: command.cwd.to_owned(),
             stdin: false,
             tty: None,
@@ -321,46 +315,37 @@ pub(crate) fn exec_env(
     spec: &SandboxSpec,
     own: Vec<(String, String)>,
     has_user: bool,
-) -> Result<Vec<(String, String)>, RuntimeError> {
-    let base = [
-        (
-            "PATH",
-            "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-        ),
+) -> Result<Env, RuntimeError> {
+    let mut env = Env::from_iter([
+        ("PATH", prism_spec::TASK_PATH),
         ("HOME", "/root"),
         ("USER", "root"),
         ("LANG", "C.UTF-8"),
         ("PYTHONUNBUFFERED", "1"),
-    ];
+    ]);
     let disk = spec.resources.disk.0;
-    let base = base
-        .iter()
-        .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-        .chain(of_its_share(spec.resources.cpu))
-        .chain(for_local_git(&spec.image))
-        .chain((disk > 0).then(|| (prism_types::DISK_VARIABLE.to_owned(), disk.to_string())))
-        .collect();
-    let (_, image_env) = image(files, &spec.image)?;
-    let spec_env = spec
-        .env
-        .iter()
-        .map(|(k, v)| (k.clone(), v.clone()))
-        .collect();
-    let mut usual = merged(base, image_env);
-    // Another user's are looked up inside.
-    usual.retain(|(name, _)| !(has_user && matches!(name.as_str(), "HOME" | "USER")));
-    let mut all = merged(merged(usual, spec_env), own);
-    if let Some((_, path)) = all.iter_mut().find(|(name, _)| name == "PATH")
+    env.extend(of_its_share(spec.resources.cpu));
+    env.extend(for_local_git(&spec.image));
+    env.extend((disk > 0).then_some((prism_types::DISK_VARIABLE, disk)));
+    env.extend(image(files, &spec.image)?.1);
+    if has_user {
+        // Another user's are looked up inside.
+        env.remove("HOME");
+        env.remove("USER");
+    }
+    env.extend(&spec.env);
+    env.extend(own);
+    if let Some(path) = env.get("PATH")
         && !path.split(':').any(|dir| dir == prism_runtime::TOOLS)
     {
-        *path = format!("{}:{path}", prism_runtime::TOOLS);
+        env.set("PATH", format!("{}:{path}", prism_runtime::TOOLS));
     }
-    Ok(all)
+    Ok(env)
 }
 
 /// A git that was built into `/usr/local` does not look into `/etc`, where a sandbox lets its users share their repositories.
 fn for_local_git(image: &ImageRef) -> Option<(String, String)> {
-    static IS_THERE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+    static IS_THERE: LazyLock<bool> = LazyLock::new(|| {
         Path::new("/usr/local/bin/git").exists() && !Path::new("/usr/local/etc/gitconfig").exists()
     });
     let told = || ("GIT_CONFIG_SYSTEM".to_owned(), "/etc/gitconfig".to_owned());

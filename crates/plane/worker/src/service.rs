@@ -238,8 +238,8 @@ fn launch_exec(
     let has_user = prism_types::split_user(&request.argv).0.is_some();
     let mut env =
         launch::exec_env(&*shared.files, &spec, request.env, has_user).map_err(rejection)?;
-    if request.tty.is_some() && env.iter().all(|(name, _)| name != "TERM") {
-        env.push(("TERM".to_owned(), "xterm".to_owned()));
+    if request.tty.is_some() {
+        env.set_default("TERM", "xterm");
     }
     let exec = Exec {
         id: run,

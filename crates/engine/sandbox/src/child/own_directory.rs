@@ -52,9 +52,9 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     }
     // What only the machine has in a `/work` of its own is meant as it stands.
     let is_ours = |name: &str| is_in(Path::new(&work), name) || !is_in_machines_work(name);
-    for told in program.env.iter_mut().filter(|(name, _)| name == "HOME") {
+    if let Some(home) = program.env.get("HOME") {
         // Not by the short link: once that is removed, what is written to a volume beneath it would be lost.
-        told.1 = moved(&told.1, &work, |_| true);
+        program.env.set("HOME", moved(home, &work, |_| true));
     }
     program.cwd = moved(&program.cwd, &work, |_| true);
     let names_it = |told: &String| work_paths(told).any(|(_, name)| is_ours(name));
@@ -63,13 +63,14 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
             "its command names /work, which is {work:?} here, and no link with a plain name can be made in /tmp: write relative paths"
         ));
     }
-    let values = program.env.iter_mut().map(|(_, value)| value);
-    for told in values.chain(&mut program.argv) {
+    let pairs = program.env.iter();
+    program.env = pairs
+        .map(|(name, value)| (name, moved(value, &work, is_ours)))
+        .collect();
+    for told in &mut program.argv {
         *told = moved(told, &work, is_ours);
     }
-    if program.env.iter().all(|(name, _)| name != "TMPDIR") {
-        program.env.push(("TMPDIR".to_owned(), temporary));
-    }
+    program.env.set_default("TMPDIR", temporary);
     Ok(program)
 }
 

@@ -21,9 +21,9 @@ pub const DEFAULT_DIRECTORY: &str = "/work";
 
 /// Where a program is to work, with its home in place of `~`.
 pub fn directory(program: &Program) -> Cow<'_, str> {
-    let home = program.env.iter().rfind(|(name, _)| name == "HOME");
+    let home = program.env.get("HOME");
     match program.cwd.strip_prefix('~').zip(home) {
-        Some((rest, (_, home))) => format!("{home}{rest}").into(),
+        Some((rest, home)) => format!("{home}{rest}").into(),
         None if program.cwd.is_empty() => DEFAULT_DIRECTORY.into(),
         None => program.cwd.as_str().into(),
     }
@@ -77,8 +77,7 @@ fn write_file(file: &InlineFile) -> Step<()> {
 
 /// The folders in which a program is looked for.
 pub fn path_of(program: &Program) -> &str {
-    let own = program.env.iter().rfind(|(name, _)| name == "PATH");
-    own.map_or(DEFAULT_PATH, |(_, value)| value)
+    program.env.get("PATH").unwrap_or(DEFAULT_PATH)
 }
 
 /// Everything that the exec needs, allocated.
@@ -96,7 +95,7 @@ pub fn plan(program: &Program) -> Step<process::Plan> {
             .map(|dir| format!("{dir}/{name}"))
             .collect()
     };
-    let mut plan = process::Plan::new(&paths, &program.argv, &program.env)
+    let mut plan = process::Plan::new(&paths, &program.argv, program.env.iter())
         .step("prepare the program's arguments")?;
     plan.terminal = program.tty.is_some();
     Ok(plan)

@@ -69,9 +69,7 @@ pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
         groups: others.chain([gid]).map(Gid::from_raw).collect(),
     };
     for (variable, value) in [("HOME", home), ("USER", name), ("LOGNAME", name)] {
-        if !program.env.iter().any(|(set, _)| set == variable) {
-            program.env.push((variable.to_owned(), value.to_owned()));
-        }
+        program.env.set_default(variable, value);
     }
     if (uid, gid) == (0, 0) {
         return Ok((None, program));

@@ -324,7 +324,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         },
         program: Some(Program {
             argv: ["/bin/sh", "-c", SCRIPT].map(str::to_owned).to_vec(),
-            env: vec![("PATH".into(), "/usr/bin:/bin".into())],
+            env: [("PATH", "/usr/bin:/bin")].into_iter().collect(),
             cwd: "/work".into(),
             stdin: false,
             tty: None,

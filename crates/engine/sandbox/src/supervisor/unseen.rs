@@ -73,10 +73,9 @@ fn is_sent(program: &Program, name: &str) -> bool {
 
 /// Where the machine has it.
 fn on_machine(program: &Program, name: &str) -> Option<PathBuf> {
-    let path = program.env.iter().rev().find(|(key, _)| key == "PATH");
     let dirs = match name.contains('/') {
         true => "/",
-        false => path.map_or("", |(_, dirs)| dirs.as_str()),
+        false => program.env.get("PATH").unwrap_or_default(),
     };
     let mut places = dirs.split(':').map(|dir| Path::new(dir).join(name));
     places.find(|place| place.is_absolute() && place.is_file())
@@ -90,7 +89,7 @@ mod tests {
     fn a_whole_line_is_not_taken_for_a_file_that_was_not_sent() {
         let program = Program {
             argv: Vec::new(),
-            env: Vec::new(),
+            env: prism_types::Env::default(),
             cwd: WORK.to_owned(),
             stdin: false,
             tty: None,

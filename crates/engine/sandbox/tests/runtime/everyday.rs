@@ -95,7 +95,7 @@ fn programs_out_of_sight_are_told_of() {
         let path = format!("/usr/bin:{}", node.dir.display());
         let mut launch = node.task(&format!("task-{n}"), Sandboxed, "");
         let mut inside = node.exec(&format!("exec-{n}"), "box", &[program]);
-        inside.program.env = vec![("PATH".into(), path)];
+        inside.program.env.set("PATH", path);
         launch.program = Some(inside.program.clone());
         let report = node.run(launch);
         assert!(report.detail.contains(task), "{report:?}");

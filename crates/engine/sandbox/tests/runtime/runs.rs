@@ -160,7 +160,7 @@ pub fn sandboxes_run_programs() {
     assert!(node.stdout("e2").starts_with(&seen));
     std::fs::write(root.join("work/from-outside"), "x").unwrap();
     let mut exec = node.exec("e3", "box", &["sh", "-c", "echo $X; tty; exec sleep 100"]);
-    exec.program.env.push(("X".into(), "y".into()));
+    exec.program.env.set("X", "y");
     exec.program.tty = Some((24, 80));
     node.rt().exec(exec).unwrap();
     node.wait_start(&id("e3"));

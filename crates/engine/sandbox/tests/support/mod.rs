@@ -193,7 +193,7 @@ impl Node {
         };
         Program {
             argv: argv.iter().map(|a| (*a).to_owned()).collect(),
-            env: vec![("PATH".into(), "/usr/bin:/bin".into())],
+            env: [("PATH", "/usr/bin:/bin")].into_iter().collect(),
             cwd,
             stdin: false,
             tty: None,

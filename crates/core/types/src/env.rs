@@ -1,0 +1,147 @@
+//! The environment of a program.
+
+use std::fmt::{self, Display, Write};
+use std::ops::Range;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Variables, each name once, in the order in which they were first set. Serialized as a list of pairs.
+///
+/// They share one buffer: a task has thirty, and two strings for each cost more than all else that Prism does for it.
+#[derive(Clone, Default)]
+pub struct Env {
+    text: String,
+    /// Where each name and its value are in `text`.
+    spans: Vec<[Range<u32>; 2]>,
+}
+
+impl Env {
+    /// An empty one with room for what a task usually has.
+    pub fn for_task() -> Self {
+        Self {
+            text: String::with_capacity(768),
+            spans: Vec::with_capacity(32),
+        }
+    }
+
+    /// The value of a variable.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.position(name).map(|n| self.at(&self.spans[n][1]))
+    }
+
+    /// Sets a variable.
+    pub fn set(&mut self, name: &str, value: impl Display) {
+        match self.position(name) {
+            Some(n) => self.spans[n][1] = self.append(value),
+            None => self.push(name, value),
+        }
+    }
+
+    /// Sets a variable unless it is set.
+    pub fn set_default(&mut self, name: &str, value: impl Display) {
+        if self.position(name).is_none() {
+            self.push(name, value);
+        }
+    }
+
+    /// Unsets a variable.
+    pub fn remove(&mut self, name: &str) {
+        if let Some(n) = self.position(name) {
+            self.spans.remove(n);
+        }
+    }
+
+    /// Names and values.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
+        self.spans
+            .iter()
+            .map(|[name, value]| (self.at(name), self.at(value)))
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.spans
+            .iter()
+            .position(|[own, _]| own.len() == name.len() && self.at(own) == name)
+    }
+
+    fn at(&self, span: &Range<u32>) -> &str {
+        &self.text[span.start as usize..span.end as usize]
+    }
+
+    fn end(&self) -> u32 {
+        u32::try_from(self.text.len()).expect("specs and frames are bounded far below 4 GiB")
+    }
+
+    fn push(&mut self, name: &str, value: impl Display) {
+        let start = self.end();
+        self.text.push_str(name);
+        let pair = [start..self.end(), self.append(value)];
+        self.spans.push(pair);
+    }
+
+    fn append(&mut self, value: impl Display) -> Range<u32> {
+        let start = self.end();
+        write!(self.text, "{value}").expect("a string takes any text");
+        start..self.end()
+    }
+}
+
+impl<N: AsRef<str>, V: Display> Extend<(N, V)> for Env {
+    fn extend<I: IntoIterator<Item = (N, V)>>(&mut self, pairs: I) {
+        for (name, value) in pairs {
+            self.set(name.as_ref(), value);
+        }
+    }
+}
+
+impl<N: AsRef<str>, V: Display> FromIterator<(N, V)> for Env {
+    fn from_iter<I: IntoIterator<Item = (N, V)>>(pairs: I) -> Self {
+        let mut env = Self::default();
+        env.extend(pairs);
+        env
+    }
+}
+
+impl PartialEq for Env {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Env {}
+
+impl fmt::Debug for Env {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl Serialize for Env {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(self.iter())
+    }
+}
+
+impl<'de> Deserialize<'de> for Env {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Vec::<(String, String)>::deserialize(from).map(Self::from_iter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_value_counts_in_the_first_place() {
+        let mut env = Env::from_iter([("A", "1"), ("B", "ä"), ("C", ""), ("A", "22")]);
+        env.set_default("C", 3);
+        env.set_default("D", 4);
+        env.remove("B");
+        assert_eq!(
+            Vec::from_iter(env.iter()),
+            [("A", "22"), ("C", ""), ("D", "4")]
+        );
+        assert_eq!((env.get("A"), env.get("B")), (Some("22"), None));
+    }
+}

@@ -8,6 +8,7 @@ const INTERRUPTED: u8 = 130;
 fn main() -> ExitCode {
     let armed = prism_faults::arm();
     // Before any thread or runtime exists: a supervisor is single-threaded.
+    prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
     prism_sys::init::stand_in_front();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();

@@ -114,6 +114,8 @@ pub(crate) struct Args {
     /// Run tasks that ask for `isolation: none` as plain processes, and show tasks this machine's folders (`volumes`); for tokens that have that right
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
     pub(crate) allow_plain: bool,
+    #[command(flatten)]
+    pub(crate) offers: crate::offers::OfferArgs,
     /// Share of memory in use above which nothing new is started, 0 to 1 [default: 0.8]
     #[arg(long, global = true, env = "PRISM_PRESSURE_THRESHOLD")]
     pub(crate) pressure_threshold: Option<f64>,

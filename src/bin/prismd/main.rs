@@ -16,6 +16,7 @@ mod journal;
 mod keep;
 mod moved;
 mod notify;
+mod offers;
 mod output;
 mod places;
 mod purge;
@@ -41,6 +42,7 @@ const EXIT_USAGE: u8 = 2;
 fn main() -> ExitCode {
     let armed = prism_faults::arm();
     // Before any thread or runtime exists: a supervisor is single-threaded.
+    prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
     container_init::stand_in_front();
     prism_sys::memory::give_back_early();
@@ -224,6 +226,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.api_tls = settings.api_tls;
     config.tls = settings.tls.clone();
     config.retention = settings.retention;
+    config.offers = settings.offers.clone();
     config.allow_plain = settings.allow_plain;
     config.pressure_threshold = settings.pressure_threshold;
     config.serf = settings.serf;

@@ -194,6 +194,8 @@ struct File {
     #[serde(flatten)]
     keep: keep::KeepFile,
     #[serde(flatten)]
+    offers: crate::offers::OfferArgs,
+    #[serde(flatten)]
     store: StoreFile,
     #[serde(flatten)]
     issuer: IssuerFile,
@@ -265,6 +267,7 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
+    pub(crate) offers: prism_node::Offers,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
     pub(crate) log_json: bool,
@@ -306,7 +309,6 @@ impl Settings {
             }),
             None => None,
         };
-        let threshold = threshold(args.pressure_threshold.or(file.pressure_threshold))?;
         let forget = args.forget_workers_after.or(file.forget_workers_after);
         let gone = args.remove_gone_after.or(file.remove_gone_after);
         // The file may be that of a server, as the image's is.
@@ -339,7 +341,8 @@ impl Settings {
             data_dir: data_dir(args.data_dir.or(file.data_dir), mode)?,
             labels,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
-            pressure_threshold: threshold,
+            offers: crate::offers::read(args.offers, file.offers)?,
+            pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
             log_level: log_level(args.log_level.or(file.log_level))?,
             log_json: log_json(args.log_format.or(file.log_format))?,
         })
@@ -470,7 +473,9 @@ fn read_file(path: &Path) -> Result<File, String> {
     if let Some(key) = file.unknown.keys().next() {
         let known = || {
             let all = FILE_KEYS.into_iter().chain(etcd::FILE_KEYS);
-            all.chain(issuer::FILE_KEYS).chain(keep::FILE_KEYS)
+            all.chain(issuer::FILE_KEYS)
+                .chain(keep::FILE_KEYS)
+                .chain(crate::offers::FILE_KEYS)
         };
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
@@ -557,7 +562,11 @@ mod tests {
         let all = shown.collect::<Vec<_>>().join("\n");
         let keys: toml::Table = toml::from_str(&all).unwrap();
         let known = FILE_KEYS.into_iter().chain(etcd::FILE_KEYS);
-        for key in known.chain(issuer::FILE_KEYS).chain(keep::FILE_KEYS) {
+        for key in known
+            .chain(issuer::FILE_KEYS)
+            .chain(keep::FILE_KEYS)
+            .chain(crate::offers::FILE_KEYS)
+        {
             assert!(keys.contains_key(key), "{key}");
         }
         let file: File = toml::from_str(&all).unwrap();

@@ -87,6 +87,7 @@ impl Machine {
         let mut command = self.command(inner.get_program());
         command
             .env_clear()
+            .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
             .stdin(Stdio::null())
             .current_dir(place.work());
         for (key, value) in inner.get_envs() {

@@ -76,6 +76,7 @@ impl Place {
         let at = |name: &str| self.path().join(name);
         command
             .env_clear()
+            .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", at("home"))
             .env("TMPDIR", at("tmp"))

@@ -36,6 +36,7 @@ impl Place {
         let prismctl = self.command("prismctl");
         let mut bash = Command::new("bash");
         bash.env_clear()
+            .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
             .envs(
                 prismctl
                     .get_envs()

@@ -26,6 +26,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-store-kit", &["prism-store"]),
     ("prism-sandbox", &["prism-sys", "prism-faults"]),
+    ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-identity"]),
     (

@@ -10,6 +10,7 @@ mod submission;
 mod wire;
 mod access;
 mod cluster;
+mod data;
 mod error;
 mod exec;
 mod files;
@@ -31,6 +32,10 @@ pub use cluster::{
     ClusterInfo, ClusterResources, DrainBody, DrainView, GossipHolderView, GossipKeyInstall,
     GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView, MissingNode, NodeCounts,
     NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView, PeerView, RestoreView,
+};
+pub use data::{
+    ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
+    VolumeCreate, VolumeView,
 };
 pub use error::{ErrorBody, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};

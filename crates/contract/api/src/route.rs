@@ -434,4 +434,32 @@ NodeLabel,
     ImageLoad,
     /// `GET /images`
     ImageList,
+    /// `POST /contents/missing`
+    ContentMissing,
+    /// `POST /contents`
+    ContentWrite,
+    /// `GET /jobs/{id}/files`
+    JobFiles,
+    /// `GET /jobs/{id}/file`
+    JobFile,
+    /// `GET /secrets`
+    SecretList,
+    /// `GET /secrets/{name}`
+    SecretGet,
+    /// `PUT /secrets/{name}`
+    SecretSet,
+    /// `DELETE /secrets/{name}`
+    SecretRemove,
+    /// `GET /volumes`
+    VolumeList,
+    /// `PUT /volumes/{name}`
+    VolumePut,
+    /// `DELETE /volumes/{name}`
+    VolumeRemove,
+    /// `POST /pulls`
+    ImagePull,
+    /// `GET /pulls`
+    PullList,
+    /// `DELETE /images/{name}`
+    ImageRemove,
 }

@@ -14,6 +14,11 @@ pub(crate) const LIMIT: Param = param(
     ParamKind::Integer(LIMIT_MAX as u64),
     "most items in the answer",
 );
+pub(crate) const FIT: Param = param(
+    "fit",
+    ParamKind::Flag,
+    "`true` refuses what no node could ever run, `false` lets it wait for one; unless said, only a lack of GPUs, devices or named volumes is refused",
+);
 pub(crate) const CURSOR: Param = param(
     "cursor",
     ParamKind::Text,
@@ -118,6 +123,7 @@ pub(crate) const fn row(
             (Reach::Namespaced, &[WITHIN])
         }
         Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => (Reach::Namespaced, &[]),
+        Noun::Secrets | Noun::Volumes => (Reach::Namespaced, &[WITHIN]),
         Noun::Tokens | Noun::Events | Noun::Namespaces => (Reach::Namespaced, &[]),
         Noun::Members | Noun::JoinTokens => (Reach::Cluster, &[]),
         Noun::Server | Noun::Cluster | Noun::Nodes | Noun::Images => match method {

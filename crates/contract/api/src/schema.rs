@@ -126,6 +126,7 @@ impl Described for Resources {
                 "cpu": MilliCpu::schema(defs),
                 "memory": Bytes::schema(defs),
                 "disk": Bytes::schema(defs),
+                "gpu": {"type": ["string", "number"], "description": "GPUs, or a share of one such as 0.25"},
             },
             "additionalProperties": false,
         });
@@ -137,7 +138,7 @@ impl Described for Resources {
         Self {
             cpu: MilliCpu(500),
             memory: Bytes::mib(256),
-            disk: Bytes(0),
+            ..Self::default()
         }
     }
 }

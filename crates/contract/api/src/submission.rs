@@ -100,8 +100,23 @@ fn shared(defs: &mut Definitions) -> Map<String, Value> {
     let fields = json!({
         "namespace": name("whose it is; default unless said"),
         "env": table("environment; names that start with PRISM_ are refused"),
-        "image": text("root file system: host, or a loaded image"),
+        "image": text("root file system: host, a loaded image, or one of a registry"),
         "resources": prism_types::Resources::schema(defs),
+        "volumes": {
+            "type": "array", "items": {"type": ["string", "object"], "properties": {
+                "path": text("absolute path on a node that allows plain processes"), "name": name("a node's folder, or a managed volume"),
+                "at": text("where it is seen"), "read_only": {"type": "boolean"},
+                "size": prism_types::Bytes::schema(defs), "keep": {"type": "boolean"},
+            }},
+            "description": "folders that it sees; one with a size is made for it, and removed with it unless kept",
+        },
+        "network": {"type": ["string", "array"], "items": {"type": "string"}, "description": "none, internet, or names and ranges, each with :PORT or without"},
+        "publish": {"type": "array", "items": {"type": ["string", "integer"]}, "description": "TCP ports at its node: 8080, 9000:80, 0.0.0.0:9000:80"},
+        "secrets": {"type": "array", "items": {"type": ["string", "object"], "properties": {
+            "name": text("which"), "env": text("as this variable"), "file": text("as this file"),
+            "host": text("added outside the sandbox to requests for this host"), "header": text("as this header"),
+        }}},
+        "devices": {"type": "array", "items": name("a device that its node offers")},
         "pids": count("most processes and threads", 1),
         "timeout": duration("longest time; 0 for no limit"),
         "labels": table("for finding it again"),
@@ -144,12 +159,16 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
             "type": "array", "items": {"type": "integer", "minimum": 0},
             "description": "when each of files was last changed, Unix milliseconds",
         },
-        "volumes": {
-            "type": "array", "items": {"type": ["string", "object"], "properties": {
-                "path": text("absolute path on the machine"), "at": text("where tasks see it"), "read_only": {"type": "boolean"},
-            }},
-            "description": "folders and files of the machine itself that tasks see, on nodes that allow plain processes",
+        "trees": {"type": "array", "items": object("a folder whose manifest and files were uploaded to /contents", &["sha256"], json!({
+            "sha256": text("of its manifest"), "at": text("where tasks see it; their working directory unless said"),
+            "version": text("a SHA-256 that trees share whose results can be compared"),
+        }))},
+        "outputs": {
+            "type": ["string", "array", "object"], "items": {"type": "string"},
+            "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
+            "description": "files, folders and patterns that are kept of each task's working directory",
         },
+        "repeat": count("with so many seeds", 1),
         "priority": {"type": "integer", "minimum": -100, "maximum": 100},
         "max_failures": count("failed tasks after which the rest is cancelled", 0),
         "after": {

@@ -83,6 +83,9 @@ wire! {
         pub runner: String,
         /// Its result.
         pub result: Value,
+        /// With `repeat` it is the best seed of the point with the best mean: the objective of each of that point's seeds.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub seeds: Option<Vec<f64>>,
     }
 
     /// What is best.
@@ -169,6 +172,9 @@ wire! {
         pub objective: Option<ObjectiveView>,
         /// Names of the parameters, in the order of the file.
         pub parameters: Vec<String>,
+        /// With how many seeds each point runs; `seed` is the last parameter then.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub repeat: Option<u32>,
         /// Names of the runners.
         pub runners: Vec<String>,
         /// Beams that are over, by index.

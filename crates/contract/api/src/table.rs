@@ -5,8 +5,8 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, events, json, lines};
 use crate::row::{
-    CURSOR, FOLLOW, LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, STREAM, TASK_STATE, TASKS, WITHIN,
-    get, param, post, row,
+    CURSOR, FIT, FOLLOW, LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, STREAM, TASK_STATE, TASKS,
+    WITHIN, get, param, post, row,
 };
 use crate::{
     AuditCheck, CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, ClusterInfo,
@@ -17,17 +17,23 @@ use crate::{
     TokenView,
 };
 
+mod data;
 mod sandboxes;
 
 /// Every route there is.
 pub const ROUTES: &[Route] = &{
     let mut all = [CLUSTER_AND_JOBS[0];
-        CLUSTER_AND_JOBS.len() + sandboxes::ROUTES.len() + ADMINISTRATION.len()];
+        CLUSTER_AND_JOBS.len()
+            + sandboxes::ROUTES.len()
+            + ADMINISTRATION.len()
+            + data::ROUTES.len()];
     let (first, rest) = all.split_at_mut(CLUSTER_AND_JOBS.len());
-    let (second, third) = rest.split_at_mut(sandboxes::ROUTES.len());
+    let (second, rest) = rest.split_at_mut(sandboxes::ROUTES.len());
+    let (third, fourth) = rest.split_at_mut(ADMINISTRATION.len());
     first.copy_from_slice(CLUSTER_AND_JOBS);
     second.copy_from_slice(sandboxes::ROUTES);
     third.copy_from_slice(ADMINISTRATION);
+    fourth.copy_from_slice(data::ROUTES);
     all
 };
 
@@ -215,6 +221,7 @@ post(
     )
     .role(Role::Admin),
     post(Op::JobSubmit, "/api/v1/jobs", Noun::Jobs, "submit a job")
+        .query(&[FIT])
         .large()
         .takes(Payload::Spec("job"))
         .created()
@@ -340,6 +347,7 @@ post(
         Noun::Sweeps,
         "submit a sweep",
     )
+    .query(&[FIT])
     .large()
     .takes(Payload::Spec("sweep"))
     .created()

@@ -7,12 +7,14 @@
 #![forbid(unsafe_code)]
 
 mod calls;
+mod data;
 mod message;
 mod node;
 mod readings;
 pub mod resume;
 
 pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
+pub use data::{ContentQuery, DataAnswer, DataCall, Opaque, Want};
 pub use message::{
     AssignedTask, ControlEnd, Hello, Holding, JobBundle, Resume, SandboxStatus, StopWhy,
     TaskMetric, TaskOutcome, ToControl, ToWorker, WorkerEnd, pair,

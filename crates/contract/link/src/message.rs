@@ -144,6 +144,8 @@ pub enum ToControl {
     Held(Box<Difference>),
     /// Jobs and sandboxes whose output it keeps; answered with [`ToWorker::LogOwners`]. Since version 8 of the session.
     LogsHeld(Vec<Id>),
+    /// Answered with [`ToWorker::Given`] of the same number. Since version 9 of the session.
+    Want(u64, crate::Want),
 }
 
 /// A job's spec with the contents of its files, as a worker needs it once.
@@ -236,6 +238,8 @@ pub enum ToWorker {
     SandboxesKept(Vec<SandboxId>),
     /// The namespace of each job or sandbox; without one it is forgotten, and its output goes. Since version 8 of the session.
     LogOwners(Vec<(Id, Option<Name>)>),
+    /// Answers [`ToControl::Want`]. Since version 9 of the session.
+    Given(u64, Result<crate::DataAnswer, String>),
 }
 
 /// The control plane's end of a session.

@@ -243,6 +243,14 @@ pub trait NodeService: Send + Sync + 'static {
     fn is_stopped(&self, _sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
+    /// Contents, outputs, images, volumes and keys.
+    fn data(&self, _call: crate::DataCall) -> BoxFuture<'_, Result<crate::DataAnswer, NodeError>> {
+        Box::pin(async { Err(too_old()) })
+    }
+    /// Whether its worker stages what work needs; one of an earlier version does not.
+    fn stages(&self) -> bool {
+        true
+    }
     /// Whether its worker speaks of leases; one of an earlier version does not.
     fn keeps_leases(&self) -> bool {
         true
@@ -262,6 +270,6 @@ pub fn not_found(what: impl Into<String>) -> NodeError {
 pub fn too_old() -> NodeError {
     Rejection::new(
         Reason::Unsupported,
-        "the sandbox's node runs an earlier version of prismd, which cannot do that; upgrade it",
+        "the node runs an earlier version of prismd, which cannot do that; upgrade it",
     )
 }

@@ -49,6 +49,10 @@ pub struct Saved {
     pub entries: u64,
 }
 
+/// Before its digest, the name that a pulled image is loaded under. [`HostFiles::image`] finds it as any `NAME@sha256:DIGEST`, and
+/// [`HostFiles::images`] leaves it out.
+pub const PULLED: &str = "prism-pulled/";
+
 /// An image that is ready to start from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageInfo {
@@ -168,6 +172,30 @@ pub trait HostFiles: Send + Sync + 'static {
     /// # Errors
     /// `Invalid` for a damaged or hostile image; nothing is left behind.
     fn image_load(&self, path: &Path, name: Option<&str>) -> Result<String, RuntimeError>;
+
+    /// Removes an image, and the layers that no other has.
+    ///
+    /// # Errors
+    /// `Invalid` when there is none.
+    fn image_remove(&self, name: &str) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Invalid(format!("there is no image {name}")))
+    }
+
+    /// Lets this process read all in the scratch directory of a run that is over, whoever wrote it with whatever mode.
+    ///
+    /// # Errors
+    /// `Unavailable` when the disk fails.
+    fn reclaim(&self, _scratch: &Path) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// How many bytes a directory takes that runs write to.
+    ///
+    /// # Errors
+    /// `Unavailable` when the disk fails.
+    fn taken(&self, _dir: &Path) -> Result<u64, RuntimeError> {
+        Ok(0)
+    }
 
     /// Names of the images that are loaded.
     ///

@@ -9,9 +9,9 @@ mod readers;
 pub mod sealed;
 mod volume;
 
-pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, Saved};
+pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, PULLED, Saved};
 pub use readers::{first_wanted, readers_file, readers_text};
-pub use volume::Volume;
+pub use volume::{RELAY, Volume, device_layer, network_layer};
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Folders and files of the host that a run sees.
+//! What a run gets of the host: folders and files, devices, and a network.
 
 use std::path::{Path, PathBuf};
 
@@ -7,6 +7,25 @@ use crate::Launch;
 /// Before a volume among the layers of a launch. A supervisor of an earlier release finds no such layer and says so; one more field
 /// it would have misread.
 const MARK: &str = "volume:";
+const DEVICE: &str = "device:";
+const NETWORK: &str = "network:";
+
+/// The word on this program's command line that makes it the relay of a run's network.
+pub const RELAY: &str = "network-relay";
+
+/// A device file beneath `/dev` as one of a launch's layers.
+pub fn device_layer(path: &Path) -> PathBuf {
+    format!("{DEVICE}{}", path.display()).into()
+}
+
+/// The folder with the settings of a relay as one of a launch's layers.
+pub fn network_layer(dir: &Path) -> PathBuf {
+    format!("{NETWORK}{}", dir.display()).into()
+}
+
+fn marked<'a>(layer: &'a Path, mark: &str) -> Option<&'a Path> {
+    layer.to_str()?.strip_prefix(mark).map(Path::new)
+}
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,10 +65,24 @@ impl Volume {
 }
 
 impl Launch {
-    /// Its layers but for the volumes.
+    /// Its layers that are folders to lay over its image.
     pub fn laid_over(&self) -> impl DoubleEndedIterator<Item = &PathBuf> {
         let layers = self.layers.iter();
-        layers.filter(|layer| Volume::of_layer(layer).is_none())
+        layers.filter(|layer| {
+            [MARK, DEVICE, NETWORK]
+                .iter()
+                .all(|mark| marked(layer, mark).is_none())
+        })
+    }
+
+    /// Its device files.
+    pub fn devices(&self) -> impl Iterator<Item = &Path> {
+        self.layers.iter().filter_map(|layer| marked(layer, DEVICE))
+    }
+
+    /// The folder with the settings of its relay, if it has a network.
+    pub fn network(&self) -> Option<&Path> {
+        self.layers.iter().find_map(|layer| marked(layer, NETWORK))
     }
 
     /// Its volumes.

@@ -157,6 +157,7 @@ fn spare(state: &State, slot: &Slot<'_>, need: &Resources) -> Resources {
                 cpu: spare.cpu.min(left.cpu),
                 memory: spare.memory.min(left.memory),
                 disk: spare.disk.min(left.disk),
+                gpu: spare.gpu.min(left.gpu),
             };
         } else {
             without_small = without_small.plus(&job.granted_on(slot.node.record().no), 1);

@@ -18,6 +18,8 @@ pub struct NodeView {
     pub reliability: f64,
     /// Whether it keeps leases: what may run once only is placed nowhere else.
     pub leases: bool,
+    /// Whether its version knows projects, networks, secrets and the like.
+    pub stages: bool,
 }
 
 impl Default for NodeView {
@@ -30,6 +32,7 @@ impl Default for NodeView {
             behind: false,
             reliability: 1.0,
             leases: true,
+            stages: true,
         }
     }
 }

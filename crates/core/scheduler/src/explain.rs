@@ -84,6 +84,8 @@ pub fn explain_sandbox(
         image: &spec.image,
         isolation: IsolationSpec::Sandbox,
         single: false,
+        attached: &spec.attached,
+        is_staged: spec.needs_staging(),
         job: None,
         avoids_failing_nodes: None,
     };
@@ -321,7 +323,7 @@ fn dropped(
 }
 
 /// The amounts of which there is too little.
-fn lacking(wants: &Resources, has: &Resources) -> String {
+pub fn lacking(wants: &Resources, has: &Resources) -> String {
     let mut parts = Vec::new();
     if wants.cpu > has.cpu {
         parts.push(format!("{} cpu", has.cpu));
@@ -331,6 +333,9 @@ fn lacking(wants: &Resources, has: &Resources) -> String {
     }
     if wants.disk > has.disk {
         parts.push(format!("{} disk", size(has.disk.0)));
+    }
+    if wants.gpu > has.gpu {
+        parts.push(format!("{} gpu", has.gpu));
     }
     parts.join(" and ")
 }
@@ -342,6 +347,9 @@ fn amount(r: &Resources) -> String {
     ];
     if r.disk.0 > 0 {
         parts.push(format!("{} disk", size(r.disk.0)));
+    }
+    if !r.gpu.is_none() {
+        parts.push(format!("{} gpu", r.gpu));
     }
     parts.join(", ")
 }

@@ -21,12 +21,14 @@ pub(crate) enum Part {
     Cpu,
     Memory,
     Disk,
+    Gpu,
 }
 
 impl Part {
     /// The first of which `wants` is more than `has`.
     pub fn lacking(wants: &Resources, has: &Resources) -> Option<Self> {
         let more = [
+            (wants.gpu > has.gpu, Self::Gpu),
             (wants.cpu > has.cpu, Self::Cpu),
             (wants.memory > has.memory, Self::Memory),
             (wants.disk > has.disk, Self::Disk),
@@ -40,6 +42,7 @@ impl Part {
             Self::Cpu => u64::from(r.cpu.0),
             Self::Memory => r.memory.0,
             Self::Disk => r.disk.0,
+            Self::Gpu => u64::from(r.gpu.0),
         }
     }
 
@@ -47,6 +50,7 @@ impl Part {
         match self {
             Self::Cpu => format!("{} cpu", r.cpu),
             Self::Memory => format!("{} memory", size(r.memory.0)),
+            Self::Gpu => format!("{} gpu", r.gpu),
             Self::Disk => format!("{} disk", size(r.disk.0)),
         }
     }

@@ -54,6 +54,8 @@ pub(crate) struct Need<'a> {
     pub isolation: IsolationSpec,
     /// Whether it may run once only.
     pub single: bool,
+    pub attached: &'a prism_spec::Attachments,
+    pub is_staged: bool,
     /// The job, if it is one's.
     pub job: Option<&'a Job>,
     /// The time now, if nodes that fail its tasks are left out: only while it has another open node.
@@ -84,6 +86,8 @@ impl<'a> Need<'a> {
             image: &spec.image,
             isolation: spec.isolation,
             single: spec.single_instance,
+            attached: &spec.attached,
+            is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
     }
@@ -98,6 +102,11 @@ impl<'a> Need<'a> {
         if self.single && view.is_some_and(|view| !view.leases) {
             return Some("is of a version that keeps no leases".to_owned());
         }
+        if self.is_staged && view.is_some_and(|view| !view.stages) {
+            return Some(
+                "is of a version that does not know all that the spec asks for".to_owned(),
+            );
+        }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
         if let Some(why) = avoiding.and_then(|(job, now)| left_out(node, job, now)) {
@@ -105,7 +114,8 @@ impl<'a> Need<'a> {
         }
         match self.job {
             Some(job) => misfit(record, job.spec()),
-            None => lacks(record, self.image, self.isolation),
+            None => lacks(record, self.image, self.isolation)
+                .or_else(|| prism_state::lacks_attached(record, self.attached)),
         }
     }
 }

@@ -36,6 +36,8 @@ pub(crate) fn plan(
             image: &spec.image,
             isolation: IsolationSpec::Sandbox,
             single: false,
+            attached: &spec.attached,
+            is_staged: spec.needs_staging(),
             job: None,
             avoids_failing_nodes: None,
         };

@@ -41,15 +41,17 @@ impl JobSpec {
             add_files(&mut task.files, &aggregate.files);
             return Some(task);
         }
-        let (number, runner) = sweep.beam(index)?;
+        let (_, runner) = sweep.beam(index)?;
         let runner = sweep.runners.get(usize::try_from(runner).ok()?)?;
         let point = chosen
             .map(|c| values(&c.point))
-            .or_else(|| sweep.values(number))?;
+            .or_else(|| sweep.seeded_point(index))?;
         let mut task = self.beam_task(runner, &point, index);
         self.fill_env(&mut task, sweep, |name| {
             value_of(name, runner, &point, index)
         });
+        task.env
+            .extend(sweep.seed(index).map(|seed| ("PRISM_SEED", seed)));
         let parent = chosen.and_then(|chosen| chosen.parent);
         for (name, beam) in [("PRISM_CHECKPOINT", Some(index)), ("PRISM_RESTORE", parent)] {
             if let Some(path) = beam.and_then(|beam| self.checkpoint(job, beam)) {

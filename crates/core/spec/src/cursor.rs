@@ -52,6 +52,11 @@ fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
     let ours = match word {
         "cpu" | "cpus" => "resources.cpu",
         "mem" | "memory" => "resources.memory",
+        "gpu" | "gpus" | "accelerators" => "resources.gpu",
+        "artifacts" => "outputs",
+        "ports" => "publish",
+        "conda" | "venv" => "python",
+        "seeds" => "repeat",
         "disk" => "resources.disk",
         "env_vars" | "environment" | "variables" => "env",
         "dependencies" | "depends_on" | "needs" => "after",

@@ -1,8 +1,10 @@
 //! From a located tree to drafts of specs: every field checked, every default filled in, nothing read from outside.
 
+mod attachments;
 mod common;
 mod files;
 mod job;
+mod project;
 mod sandbox;
 mod search;
 mod space;

@@ -22,6 +22,8 @@ pub struct Submission {
     pub spec: JobSpec,
     /// The contents, by SHA-256 in hexadecimal.
     pub blobs: BTreeMap<String, Arc<[u8]>>,
+    /// What is still to be read on the machine that submits it.
+    pub local: crate::Local,
 }
 
 /// A file that a spec names, for the caller to read.
@@ -39,6 +41,7 @@ pub struct Wanted {
 #[derive(Debug)]
 pub struct Draft {
     pub(crate) spec: JobSpec,
+    pub(crate) local: crate::Local,
     pub(crate) files: Vec<FileDraft>,
     pub(crate) program: Program,
     pub(crate) work: WorkDraft,
@@ -157,6 +160,15 @@ impl Draft {
         }
     }
 
+    /// Takes the files for all tasks out of it that are read as they are, for a caller who uploads them.
+    pub fn take_shared_files(&mut self) -> Vec<String> {
+        let is_plain = |file: &mut FileDraft| file.content.is_none() && file.mode.is_none();
+        self.files
+            .extract_if(.., is_plain)
+            .map(|file| file.path)
+            .collect()
+    }
+
     /// Puts the contents in. `contents` holds, by path, each wanted file's permission bits and bytes.
     ///
     /// # Errors
@@ -213,6 +225,7 @@ impl Draft {
         Ok(Submission {
             spec,
             blobs: store.into_blobs(),
+            local: self.local,
         })
     }
 }

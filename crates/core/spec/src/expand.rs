@@ -118,11 +118,15 @@ impl JobSpec {
     fn plain(&self, command: &[String], index: u32, item: Option<&str>) -> TaskCommand<'_> {
         let value = |name: &str| match (name, item) {
             ("index", _) => Some(index.to_string()),
+            (crate::SEED, _) if self.project.repeat > 0 => Some(index.to_string()),
             ("item", Some(item)) => Some(item.to_owned()),
             _ => None,
         };
         let argv = filled(command, false, value);
         let mut task = self.base(argv);
+        if self.project.repeat > 0 {
+            task.env.set("PRISM_SEED", index);
+        }
         if let Some(item) = item {
             task.env.set("PRISM_MAP_ITEM", item);
         }

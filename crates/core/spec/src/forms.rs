@@ -10,11 +10,13 @@ use crate::{EarlyStop, JobSpec, SweepWork, placeholder};
 
 impl JobSpec {
     /// How many there are. The first ends before `single_instance`.
-    pub const FORMS: u8 = 9;
+    pub const FORMS: u8 = 11;
 
     /// The earliest form that says all of it.
     pub fn form(&self) -> u8 {
-        if self.checkpoints.is_some() || self.sweep().is_some_and(needs_ninth) {
+        if self.needs_staging() {
+            11
+        } else if self.checkpoints.is_some() || self.sweep().is_some_and(needs_ninth) {
             9
         } else if self.budget.is_some() {
             8
@@ -68,7 +70,11 @@ impl JobSpec {
     /// # Errors
     /// Those of the format.
     pub fn read<'de, D: Deserializer<'de>>(form: u8, from: D) -> Result<Self, D::Error> {
-        without_last(from, usize::from(Self::FORMS.saturating_sub(form)))
+        let mut spec: Self = without_last(from, usize::from(Self::FORMS.saturating_sub(form)))?;
+        if let crate::Work::Sweep(sweep) = &mut spec.work {
+            sweep.repeat.0 = spec.project.repeat;
+        }
+        Ok(spec)
     }
 }
 

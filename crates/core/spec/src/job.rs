@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Labels, Millis, Name, Resources, TimeMs};
+use prism_types::{Keyed, Labels, Millis, Name, Resources, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{Lines, SweepWork};
+use crate::{Attachments, Lines, Project, SweepWork};
 
 /// A batch of tasks. A sweep is a job whose work is [`Work::Sweep`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -74,6 +74,12 @@ pub struct JobSpec {
     /// The folder, as beams see it, in which each has a place for its checkpoint.
     #[serde(default)]
     pub checkpoints: Option<String>,
+    /// What each task gets from outside.
+    #[serde(default)]
+    pub attached: Keyed<Attachments>,
+    /// Uploaded folders, outputs and seeds.
+    #[serde(default)]
+    pub project: Keyed<Project>,
 }
 
 /// A folder or file of the machine that a task runs on.
@@ -194,9 +200,60 @@ impl JobSpec {
     /// The highest priority; the lowest is its negative.
     pub const PRIORITY_MAX: i32 = 100;
 
+    /// Whether a node has to get or set up something before its tasks start.
+    pub fn needs_staging(&self) -> bool {
+        !is_default(&self.attached)
+            || !is_default(&self.project)
+            || self.has_gpus()
+            || self.image.digest().is_some()
+    }
+
+    /// Whether files of its tasks are kept.
+    pub fn has_outputs(&self) -> bool {
+        !self.project.outputs.paths.is_empty()
+    }
+
+    /// Whether any of its tasks asks for a GPU.
+    pub fn has_gpus(&self) -> bool {
+        self.aggregate_resources
+            .iter()
+            .chain([&self.resources])
+            .any(|asked| !asked.gpu.is_none())
+    }
+
+    /// Whether its working directory begins as an uploaded folder.
+    pub fn has_project(&self) -> bool {
+        self.project
+            .trees
+            .iter()
+            .any(|tree| tree.at == crate::TASK_DIR)
+    }
+
+    /// Where its tasks see volumes.
+    pub fn volume_places(&self) -> impl Iterator<Item = &str> {
+        self.volumes
+            .iter()
+            .map(|v| &*v.at)
+            .chain(self.attached.volumes.iter().map(|v| &*v.at))
+    }
+
+    /// Those of them that it does not ask to be read-only.
+    pub fn writable_volumes(&self) -> impl Iterator<Item = &str> {
+        let named = self
+            .attached
+            .volumes
+            .iter()
+            .filter(|v| v.read_only != Some(true));
+        self.volumes
+            .iter()
+            .filter(|v| !v.read_only)
+            .map(|v| &*v.at)
+            .chain(named.map(|v| &*v.at))
+    }
+
     /// Whether tasks find something at that path of their working directory from the start: of what is sent, or of a volume.
     pub fn brings(&self, path: &str) -> bool {
-        let shown = self.volumes.iter().map(|volume| volume.at.as_str());
+        let shown = self.volume_places();
         let shown = shown.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
         let mut all = self.files.iter().map(|f| f.path.as_str()).chain(shown);
         all.any(|own| {
@@ -255,6 +312,8 @@ impl JobSpec {
             aggregate_resources: self.aggregate_resources,
             budget: self.budget,
             checkpoints: self.checkpoints.clone(),
+            attached: self.attached.clone(),
+            project: self.project.clone(),
         }
     }
 

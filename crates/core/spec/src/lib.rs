@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod attachments;
 mod beam;
 mod best;
 mod contents;
@@ -21,10 +22,13 @@ pub mod limits;
 mod lines;
 mod output;
 mod paths;
+mod pieces;
 mod placeholder;
 mod points;
+mod project;
 mod random;
 mod relimit;
+mod repeat;
 mod results;
 mod sandbox;
 mod script;
@@ -36,6 +40,7 @@ mod tree;
 mod values;
 mod wire;
 
+pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
 pub use contents::{NO_LINES, items_of};
@@ -55,9 +60,14 @@ pub use output::{
     last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
     object_beside_text, with_last_measured, with_metric,
 };
+pub use pieces::{BATCH_BYTES, BATCH_PIECES, Piece};
 pub use placeholder::names as placeholders;
 pub use points::Point;
+pub use project::{
+    Local, Manifest, ManifestEntry, Outputs, Project, TreeSpec, is_beneath, is_digest,
+};
 pub use relimit::{NewLimits, REVISION_LABEL};
+pub use repeat::{SEED, mean_and_spread};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
 pub use script::is_of_windows;

@@ -77,3 +77,13 @@ pub const PIDS_MAX: u32 = 100_000;
 
 /// The memory of what asks for none.
 pub const MEMORY_USUAL: prism_types::Bytes = prism_types::Bytes::mib(256);
+/// Most files of an uploaded folder, and of a task's outputs.
+pub const TREE_FILES_MAX: usize = 500_000;
+/// Largest list of them, in bytes.
+pub const MANIFEST_MAX: u64 = 128 << 20;
+/// Most entries of `network`, `publish`, `secrets`, `devices` and `outputs`.
+pub const ATTACHED_MAX: usize = 256;
+/// Largest secret, in bytes.
+pub const SECRET_MAX: usize = 64 << 10;
+/// Most seeds of `repeat`.
+pub const REPEAT_MAX: u32 = 1_000;

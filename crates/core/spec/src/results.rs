@@ -29,10 +29,11 @@ pub struct BeamRow {
 impl SweepWork {
     /// A beam of which nothing is known yet; `None` for another task. In a search that learns its point is empty until one is `chosen`.
     pub fn row(&self, index: u32, chosen: Option<&Chosen>) -> Option<BeamRow> {
-        let (number, runner) = self.beam(index)?;
-        let point = chosen
-            .map(|c| c.point.to_string())
-            .or_else(|| self.point_text(number));
+        let (_, runner) = self.beam(index)?;
+        let point = chosen.map(|c| c.point.to_string()).or_else(|| {
+            self.seeded_point(index)
+                .map(|point| crate::values::object(&point))
+        });
         Some(BeamRow {
             index,
             runner: self.runners.get(runner as usize)?.name.clone(),

@@ -28,9 +28,19 @@ pub struct SandboxSpec {
     pub timeout: Option<Millis>,
     /// For finding it again.
     pub labels: Labels,
+    /// What it gets from outside.
+    #[serde(default)]
+    pub attached: prism_types::Detached<crate::Attachments>,
 }
 
 impl SandboxSpec {
+    /// Whether its node has to get or set up something before it starts.
+    pub fn needs_staging(&self) -> bool {
+        !prism_types::is_default(&self.attached)
+            || !self.resources.gpu.is_none()
+            || self.image.digest().is_some()
+    }
+
     /// What it holds of its node. Sandboxes are idle most of the time, so their processor time is a limit only.
     pub fn reserves(&self) -> Resources {
         Resources {

@@ -20,6 +20,9 @@ pub struct SweepWork {
     pub early_stop: Option<EarlyStop>,
     /// What runs over all results at the end.
     pub aggregate: Option<Aggregate>,
+    /// [`crate::Project::repeat`], where it is stored: each beam of the above is so many in a row, one for each seed.
+    #[serde(default)]
+    pub repeat: prism_types::Detached<u32>,
 }
 
 /// One way to work on a point.
@@ -182,10 +185,12 @@ impl SweepWork {
         }
     }
 
-    /// Number of beams: points times runners.
+    /// Number of beams: points times runners times seeds.
     pub fn beam_count(&self) -> u32 {
         let runners = u32::try_from(self.runners.len()).unwrap_or(u32::MAX);
-        self.point_count().saturating_mul(runners)
+        self.point_count()
+            .saturating_mul(runners)
+            .saturating_mul(self.seeds())
     }
 
     /// Index of the aggregate's task, if there is one.
@@ -203,12 +208,18 @@ impl SweepWork {
     /// The point and the runner of a task, or `None` if it is no beam.
     pub fn beam(&self, index: u32) -> Option<(u32, u32)> {
         let runners = u32::try_from(self.runners.len()).ok().filter(|n| *n > 0)?;
+        let group = self.beam_number(index)? / self.seeds();
+        Some((group / runners, group % runners))
+    }
+
+    /// Which beam a task is.
+    pub(crate) fn beam_number(&self, index: u32) -> Option<u32> {
         let beam = match self.aggregate_index() {
             Some(aggregate) if index == aggregate => return None,
             Some(aggregate) if index > aggregate => index - 1,
             _ => index,
         };
-        (beam < self.beam_count()).then_some((beam / runners, beam % runners))
+        (beam < self.beam_count()).then_some(beam)
     }
 
     /// The task that is the n-th beam.
@@ -237,6 +248,13 @@ impl SweepWork {
 
     /// The names that its points have.
     pub fn parameters(&self) -> Vec<String> {
+        let mut names = self.own_parameters();
+        names.extend((*self.repeat > 0).then(|| crate::SEED.to_owned()));
+        names
+    }
+
+    /// The same without the seed of `repeat`.
+    pub fn own_parameters(&self) -> Vec<String> {
         match self.plan() {
             Some(plan) => plan.parameters.clone(),
             None => self.space.iter().map(|(name, _)| name.clone()).collect(),

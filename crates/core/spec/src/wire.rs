@@ -85,7 +85,9 @@ impl Submission {
         match &spec.work {
             Work::Array { command, count } => {
                 body.insert("command".to_owned(), json!(command));
-                body.insert("array".to_owned(), json!(count));
+                if spec.project.repeat == 0 {
+                    body.insert("array".to_owned(), json!(count));
+                }
             }
             Work::List { tasks } => {
                 let tasks = tasks
@@ -214,16 +216,45 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
         "budget": spec.budget.map(|t| format!("{}ms", t.0)),
         "checkpoints": spec.checkpoints,
         "file_times": (!spec.file_times.is_empty()).then_some(&spec.file_times),
-        "volumes": (!spec.volumes.is_empty()).then_some(&spec.volumes),
+        "trees": said(&spec.project.trees),
+        "outputs": said(&spec.project.outputs),
+        "repeat": said(&spec.project.repeat),
     });
     if let Value::Object(fields) = fields {
         body.extend(fields.into_iter().filter(|(_, v)| !v.is_null()));
     }
+    attachments(&spec.attached, &spec.volumes, body);
+}
+
+fn said<T: Default + PartialEq>(value: &T) -> Option<&T> {
+    Some(value).filter(|value| !prism_types::is_default(*value))
+}
+
+fn attachments(
+    attached: &crate::Attachments,
+    paths: &[crate::VolumeSpec],
+    body: &mut Map<String, Value>,
+) {
+    let written = attached.as_written();
+    let volumes: Vec<Value> = paths
+        .iter()
+        .map(|v| json!(v))
+        .chain(written.volumes.iter().map(|v| json!(v)))
+        .collect();
+    let fields = [
+        ("volumes", json!(volumes)),
+        ("network", json!(written.network)),
+        ("publish", json!(written.publish)),
+        ("secrets", json!(written.secrets)),
+        ("devices", json!(written.devices)),
+    ];
+    let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
+    body.extend(fields.map(|(name, list)| (name.to_owned(), list)));
 }
 
 /// The body of `POST /sandboxes`. [`parse_sandbox_wire`] makes the same spec of it.
 pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
-    json!({
+    let mut body = json!({
         "name": spec.name,
         "namespace": spec.namespace,
         "image": image(&spec.image),
@@ -233,5 +264,9 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
         "env": spec.env,
         "timeout": spec.timeout.map(|t| format!("{}ms", t.0)),
         "labels": spec.labels,
-    })
+    });
+    if let Value::Object(fields) = &mut body {
+        attachments(&spec.attached, &spec.attached.paths, fields);
+    }
+    body
 }

@@ -118,6 +118,13 @@ impl State {
             Change::OwnerRemoved(id) => {
                 self.owners.remove(id);
             }
+            Change::Secret(r) => drop(
+                self.secrets
+                    .insert((r.namespace.clone(), r.name.clone()), r.clone()),
+            ),
+            Change::SecretRemoved(namespace, name) => {
+                drop(self.secrets.remove(&(namespace.clone(), name.clone())))
+            }
             Change::Retention(record) => self.retention = Some(*record),
             Change::Removed(record) => self.put_removed(record),
             Change::RemovedForgotten(id) => self.take_removed(*id),

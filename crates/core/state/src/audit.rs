@@ -225,6 +225,10 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
         Command::PutNamespace { name, .. }
         | Command::SetRetention { name, .. }
+        | Command::SetSecret(crate::SecretRecord {
+            namespace: name, ..
+        })
+        | Command::RemoveSecret(name, _)
         | Command::EmptyNamespace { name }
         | Command::RemoveNamespace { name } => {
             (Subject::Namespace(name.clone()), Some(name.clone()))

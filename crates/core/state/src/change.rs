@@ -29,6 +29,10 @@ pub struct Changes {
 /// One record replaced, made or removed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
+    /// A secret is set.
+    Secret(crate::SecretRecord),
+    /// A secret is removed.
+    SecretRemoved(prism_types::Name, String),
     /// `meta`.
     Meta(MetaRecord),
     /// `nodes/ID`.

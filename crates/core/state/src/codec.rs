@@ -10,14 +10,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use prism_spec::JobSpec;
+use prism_spec::{Attachments, JobSpec};
+use prism_types::{Keyed, MilliGpu, is_default, offer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::old::Renewed;
 use crate::{
-    Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, ResultRecord,
-    Retention, StoredJob, TokenRecord, key,
+    Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
+    ResultRecord, Retention, SandboxRecord, StoredJob, TokenRecord, key,
 };
 
 /// A key and its new value; `None` deletes it.
@@ -90,6 +91,36 @@ pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, Corr
         Some((&SECOND, body)) => read_with(key, body, |from| prism_types::without_last(from, 1)),
         _ => unpack_renewed(key, value),
     }
+}
+
+/// Its GPUs are in its labels, so that a server which knows of none reads it.
+fn pack_node(node: &NodeRecord) -> Vec<u8> {
+    let mut node = node.clone();
+    node.capacity.gpu = MilliGpu::NONE;
+    pack_renewed(&node)
+}
+
+pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, Corrupt> {
+    let mut node: NodeRecord = unpack_renewed(key, value)?;
+    node.capacity.gpu = offer::gpus(&node.labels);
+    Ok(node)
+}
+
+/// In its second form the attachments of its spec follow it.
+fn pack_sandbox(r: &SandboxRecord) -> Vec<u8> {
+    match is_default(&r.spec.attached) {
+        true => pack(r),
+        false => pack_as(SECOND, &(r, Keyed(r.spec.attached.0.clone()))),
+    }
+}
+
+pub(crate) fn unpack_sandbox(key: &[u8], value: &[u8]) -> Result<SandboxRecord, Corrupt> {
+    let Some((&SECOND, body)) = value.split_first() else {
+        return unpack(key, value);
+    };
+    let (mut record, attached): (SandboxRecord, Keyed<Attachments>) = read(key, body)?;
+    std::sync::Arc::make_mut(&mut record.spec).attached.0 = attached.0;
+    Ok(record)
 }
 
 fn pack_namespace(r: &NamespaceRecord) -> Vec<u8> {
@@ -258,7 +289,7 @@ impl Change {
         let delete = |key: String| vec![(key.into_bytes(), None)];
         match self {
             Self::Meta(r) => put(key::META.to_owned(), pack_renewed(r)),
-            Self::Node(r) => put(key::node(r.id), pack_renewed(&**r)),
+            Self::Node(r) => put(key::node(r.id), pack_node(r)),
             Self::NodeRemoved(id) => delete(key::node(*id)),
             Self::JobAdded(r, spec) => vec![
                 (key::job(r.id).into_bytes(), Some(pack(r))),
@@ -289,7 +320,7 @@ impl Change {
                 key::beam(*id, *beam),
                 pack_earliest(r, 2, r.resumed || r.chosen.is_some()),
             ),
-            Self::Sandbox(r) => put(key::sandbox(r.id), pack(r)),
+            Self::Sandbox(r) => put(key::sandbox(r.id), pack_sandbox(r)),
             Self::SandboxRemoved(id) => delete(key::sandbox(*id)),
             Self::Token(r) => put(key::token(r.id), pack_token(r)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
@@ -315,6 +346,8 @@ impl Change {
             Self::BlobRemoved(sha) => delete(key::blob_key(sha)),
             Self::Owner(id, r) => put(key::owner(*id), pack(r)),
             Self::OwnerRemoved(id) => delete(key::owner(*id)),
+            Self::Secret(r) => put(key::secret(&r.namespace, &r.name), pack(r)),
+            Self::SecretRemoved(namespace, name) => delete(key::secret(namespace, name)),
             Self::Retention(r) => put(key::RETENTION.to_owned(), pack(r)),
             Self::Removed(r) => put(key::removed(r.id), pack(r)),
             Self::RemovedForgotten(id) => delete(key::removed(*id)),

@@ -57,6 +57,10 @@ impl From<Command> for Proposal {
 /// Everything that changes the state.
 #[derive(Clone, Debug)]
 pub enum Command {
+    /// Sets a secret.
+    SetSecret(crate::SecretRecord),
+    /// Removes a secret of a namespace.
+    RemoveSecret(prism_types::Name, String),
     /// Names the cluster; once.
     Init {
         /// The cluster.

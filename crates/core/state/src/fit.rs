@@ -2,18 +2,58 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{ImageRef, IsolationSpec, JobSpec};
+use prism_spec::{Attachments, ImageRef, IsolationSpec, JobSpec};
+
+use prism_types::offer;
 
 use crate::NodeRecord;
 
 /// Why `node` can never run a task of a job, for people; `None` if it can.
 pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
     if !spec.volumes.is_empty() && !node.allow_plain {
-        return Some(
-            "does not allow tasks to see its folders (`volumes`); it does when it is started with --allow-plain".to_owned(),
-        );
+        return Some(NO_FOLDERS.to_owned());
     }
-    lacks(node, &spec.image, spec.isolation)
+    lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
+}
+
+const NO_FOLDERS: &str = "does not allow tasks to see its folders (`volumes`); it does when it is started with --allow-plain";
+
+/// Which of these volumes and devices `node` does not give, for people.
+pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<String> {
+    if !attached.paths.is_empty() && !node.allow_plain {
+        return Some(NO_FOLDERS.to_owned());
+    }
+    for volume in &attached.volumes {
+        let name = &volume.name;
+        match node.labels.get(
+            &volume
+                .managed
+                .as_deref()
+                .map_or_else(|| offer::volume(name), offer::managed),
+        ) {
+            None if volume.managed.is_some() => {
+                return Some(format!("lacks the managed volume {name}"));
+            }
+            None => {
+                return Some(format!(
+                    "lacks the volume {name} (`volumes`: prismd --volume {name}=DIR offers one, prismctl volume create makes one)"
+                ));
+            }
+            Some(way) if way == "ro" && volume.read_only == Some(false) => {
+                return Some(format!(
+                    "does not allow writing to the volume {name} (`volumes`)"
+                ));
+            }
+            Some(_) => {}
+        }
+    }
+    let name = attached
+        .devices
+        .iter()
+        .find(|name| !node.labels.contains_key(&offer::device(name)))?;
+    Some(format!(
+        "lacks the device {name} (`devices`: prismd --device {name}=/dev/FILE offers one)"
+    ))
 }
 
 /// Why `node` can never run something of this image and isolation, for people; `None` if it can.
@@ -32,7 +72,9 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         _ => {}
     }
     match image {
-        ImageRef::Named(name) if !has(&node.facts.images, name) => {
+        ImageRef::Named(name)
+            if image.digest().is_none() && !has_image(&node.facts.images, name) =>
+        {
             Some(format!("lacks the image {name}"))
         }
         _ => None,
@@ -40,7 +82,7 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
 }
 
 /// Whether an image is there by this name, or by its whole name: nodes tell the tag too, which is `latest` unless said.
-fn has(images: &BTreeSet<String>, name: &str) -> bool {
+pub fn has_image(images: &BTreeSet<String>, name: &str) -> bool {
     let short = name.strip_prefix("docker.io/").unwrap_or(name);
     let short = short.strip_prefix("library/").unwrap_or(short);
     images.contains(name) || images.contains(short) || images.contains(&format!("{short}:latest"))
@@ -61,7 +103,7 @@ mod tests {
             ("python", false),
             ("debian:13", false),
         ] {
-            assert_eq!(has(&images, name), there, "{name}");
+            assert_eq!(has_image(&images, name), there, "{name}");
         }
     }
 }

@@ -72,6 +72,10 @@ pub(crate) fn denied(whom: Whom) -> String {
     }
 }
 
+pub(crate) fn secret(namespace: &Name, name: &str) -> String {
+    format!("secrets/{namespace}/{name}")
+}
+
 pub(crate) fn owner(id: Id) -> String {
     format!("owners/{id}")
 }

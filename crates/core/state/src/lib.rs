@@ -33,6 +33,7 @@ mod record;
 mod retention;
 mod rotation;
 mod sandbox;
+mod secret;
 mod seen;
 mod sight;
 mod state;
@@ -56,7 +57,7 @@ pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
     answered, decide, is_restorable, propose, restore,
 };
-pub use fit::{lacks, misfit};
+pub use fit::{has_image, lacks, lacks_attached, misfit};
 pub use history::{HistoryRecord, RemovedEvents};
 pub use job::Job;
 pub use key::{
@@ -76,6 +77,7 @@ pub use record::{
 };
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
+pub use secret::SecretRecord;
 pub use seen::Seen;
 pub use sight::Sight;
 pub use state::{Queued, State};

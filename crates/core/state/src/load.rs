@@ -9,7 +9,10 @@ use std::sync::Arc;
 use prism_types::{JobId, NodeNo};
 
 use crate::block::StoredBlock;
-use crate::codec::{Corrupt, corrupt, unpack, unpack_renewed, unpack_spec, unpack_token};
+use crate::codec::{
+    Corrupt, corrupt, unpack, unpack_node, unpack_renewed, unpack_sandbox, unpack_spec,
+    unpack_token,
+};
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
 
 /// Changes sorted by what has to be there before what.
@@ -46,6 +49,7 @@ impl State {
         "retention",
         "removed/",
         "history",
+        "secrets/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -193,6 +197,7 @@ impl State {
                 .iter()
                 .map(|(id, r)| Change::Owner(*id, r.clone())),
         );
+        out.extend(self.secrets().cloned().map(Change::Secret));
         out.extend(self.retention.map(Change::Retention));
         out.extend(self.removed.values().cloned().map(Change::Removed));
         if self.history != crate::HistoryRecord::default() {
@@ -212,7 +217,7 @@ impl Loaded {
             "meta" => self.first.push(Change::Meta(unpack_renewed(key, value)?)),
             "nodes" => self
                 .first
-                .push(Change::Node(Arc::new(unpack_renewed(key, value)?))),
+                .push(Change::Node(Arc::new(unpack_node(key, value)?))),
             "tokens" => self.last.push(Change::Token(unpack_token(key, value)?)),
             "namespaces" => self
                 .first
@@ -231,7 +236,8 @@ impl Loaded {
                 .last
                 .push(Change::Rotation(Box::new(unpack_renewed(key, value)?))),
             "gossip" => self.last.push(Change::Gossip(unpack(key, value)?)),
-            "sandboxes" => self.last.push(Change::Sandbox(unpack(key, value)?)),
+            "sandboxes" => self.last.push(Change::Sandbox(unpack_sandbox(key, value)?)),
+            "secrets" => self.last.push(Change::Secret(unpack(key, value)?)),
             "keys" => self
                 .last
                 .push(Change::Key(rest.into(), unpack(key, value)?)),

@@ -129,6 +129,7 @@ impl Quota {
             cpu: self.cpu.unwrap_or(MilliCpu(u32::MAX)),
             memory: self.memory.unwrap_or(Bytes(u64::MAX)),
             disk: self.disk.unwrap_or(Bytes(u64::MAX)),
+            gpu: prism_types::MilliGpu(u32::MAX),
         }
     }
 

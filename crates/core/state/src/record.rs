@@ -184,7 +184,7 @@ pub struct BeamRecord {
     pub value: f64,
     /// That line, JSON text.
     pub line: Arc<str>,
-    /// The metric at each rung it reached, in order; infinite where it decides about nobody.
+    /// The metric at each rung it reached, in order; infinite where it decides about nobody. With `repeat` its end is the only rung.
     pub rungs: Vec<f64>,
     /// The rule gave it up.
     pub stopped: bool,

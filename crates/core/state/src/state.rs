@@ -34,6 +34,7 @@ pub struct State {
     pub(crate) retention: Option<crate::RetentionRecord>,
     pub(crate) removed: BTreeMap<Id, crate::RemovedRecord>,
     pub(crate) history: crate::HistoryRecord,
+    pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) index: Index,
 }
 
@@ -50,7 +51,8 @@ pub(crate) struct Shape {
     isolation: prism_spec::IsolationSpec,
     single: bool,
     sees_host: bool,
-    /// One whose last task needs another amount is like no other.
+    is_staged: bool,
+    /// One whose last task needs another amount, or that names volumes or devices, is like no other.
     alone: Option<JobId>,
 }
 
@@ -64,7 +66,11 @@ impl Shape {
             isolation: spec.isolation,
             single: spec.single_instance,
             sees_host: !spec.volumes.is_empty(),
-            alone: spec.aggregate_resources.map(|_| job.id()),
+            is_staged: spec.needs_staging(),
+            alone: (spec.aggregate_resources.is_some()
+                || !spec.attached.volumes.is_empty()
+                || !spec.attached.devices.is_empty())
+            .then(|| job.id()),
         }
     }
 }

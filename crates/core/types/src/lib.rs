@@ -4,24 +4,29 @@
 
 #![forbid(unsafe_code)]
 
+mod egress;
 mod env;
 mod fair;
 mod fault;
 mod grace;
 mod id;
 mod inside;
+mod keyed;
 mod lease;
 mod name;
 mod net;
+pub mod offer;
 mod quantity;
 mod reason;
 mod report;
+mod resources;
 mod scope;
 mod shorter;
 mod states;
 mod telling;
 mod time;
 
+pub use egress::{Destination, EgressRule, HOST_NAME, PublishedPort, is_private};
 pub use env::Env;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
@@ -30,15 +35,17 @@ pub use id::{
     Fence, Id, IdError, JobId, NodeId, NodeNo, RunId, SandboxId, TaskRef, TokenId, fence_of,
 };
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
+pub use keyed::{Detached, Keyed, is_default};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
-pub use quantity::{Bytes, MilliCpu, QuantityError, Resources};
+pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{
     ExitStatus, KILLED_MEANWHILE, LEFT_RUNNING, NOT_KEPT, OUTLIVED_GRACE, PROCESSES_HIT, RAN_OUT,
     RunReport, StopCause, exit_text, may_lack_work, signal_text,
 };
+pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
 pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};

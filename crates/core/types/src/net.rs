@@ -55,6 +55,11 @@ fn masked(address: IpAddr, bits: u8) -> IpAddr {
 }
 
 impl IpRange {
+    /// Whether they have an address in common.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.contains(other.first) || other.contains(self.first)
+    }
+
     /// Whether an address is in it. An IPv4 address that is mapped into IPv6 counts as what it is.
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = plain(address);

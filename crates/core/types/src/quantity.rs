@@ -1,4 +1,4 @@
-//! Quantities with their units in the type: millicores, bytes, and the bundle a thing asks for.
+//! Quantities with their units in the type: millicores, bytes, shares of a GPU.
 
 use std::fmt;
 use std::str::FromStr;
@@ -170,77 +170,48 @@ macro_rules! quantity_serde {
 }
 
 quantity_serde!(MilliCpu, u32, "an amount of cpu such as 2, 0.5 or 500m");
+/// GPUs as thousandths of one. Written `1`, `0.25`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct MilliGpu(pub u32);
+
+impl MilliGpu {
+    /// No GPU.
+    pub const NONE: Self = Self(0);
+    /// A whole one.
+    pub const ONE: Self = Self(1_000);
+
+    /// Whether it is no GPU at all.
+    pub fn is_none(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl fmt::Display for MilliGpu {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (f64::from(self.0) / 1_000.0).fmt(f)
+    }
+}
+
+impl FromStr for MilliGpu {
+    type Err = QuantityError;
+
+    fn from_str(text: &str) -> Result<Self, QuantityError> {
+        let wrong = |_| {
+            QuantityError(
+                "expected a number of GPUs such as 1, or a share of one such as 0.25".to_owned(),
+            )
+        };
+        text.parse().map(|MilliCpu(n)| Self(n)).map_err(wrong)
+    }
+}
+
+quantity_serde!(MilliGpu, u32, "a number of GPUs such as 1 or 0.25");
 quantity_serde!(Bytes, u64, "a size such as 256Mi, 1G or 4096");
-
-/// What one task, sandbox or node has or asks for.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
-)]
-#[serde(default, deny_unknown_fields)]
-pub struct Resources {
-    /// Processor time.
-    pub cpu: MilliCpu,
-    /// Memory, without swap.
-    pub memory: Bytes,
-    /// Disk for its own files; 0 means that its files live in (and count as) memory.
-    pub disk: Bytes,
-}
-
-impl Resources {
-    /// Whether `self` fits into `room` in every dimension.
-    pub fn fits(&self, room: &Self) -> bool {
-        self.cpu <= room.cpu && self.memory <= room.memory && self.disk <= room.disk
-    }
-
-    /// `self + other * n`, saturating.
-    #[must_use]
-    pub fn plus(&self, other: &Self, n: u32) -> Self {
-        Self {
-            cpu: MilliCpu(self.cpu.0.saturating_add(other.cpu.0.saturating_mul(n))),
-            memory: Bytes(
-                self.memory
-                    .0
-                    .saturating_add(other.memory.0.saturating_mul(u64::from(n))),
-            ),
-            disk: Bytes(
-                self.disk
-                    .0
-                    .saturating_add(other.disk.0.saturating_mul(u64::from(n))),
-            ),
-        }
-    }
-
-    /// `self - other * n`, never below zero.
-    #[must_use]
-    pub fn minus(&self, other: &Self, n: u32) -> Self {
-        Self {
-            cpu: MilliCpu(self.cpu.0.saturating_sub(other.cpu.0.saturating_mul(n))),
-            memory: Bytes(
-                self.memory
-                    .0
-                    .saturating_sub(other.memory.0.saturating_mul(u64::from(n))),
-            ),
-            disk: Bytes(
-                self.disk
-                    .0
-                    .saturating_sub(other.disk.0.saturating_mul(u64::from(n))),
-            ),
-        }
-    }
-
-    /// How many times `self` fits into `room`, at most `limit`.
-    pub fn times_in(&self, room: &Self, limit: u32) -> u32 {
-        let each = |need: u64, have: u64| have.checked_div(need).unwrap_or(u64::MAX);
-        let n = each(u64::from(self.cpu.0), u64::from(room.cpu.0))
-            .min(each(self.memory.0, room.memory.0))
-            .min(each(self.disk.0, room.disk.0));
-        u32::try_from(n).unwrap_or(u32::MAX).min(limit)
-    }
-}
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Resources;
 
     #[test]
     fn quantities_read_and_print() {

@@ -75,6 +75,10 @@ words! {
         Images = "images",
         /// Namespaces and their quotas.
         Namespaces = "namespaces",
+        /// Secrets; their values never come back.
+        Secrets = "secrets",
+        /// Managed volumes.
+        Volumes = "volumes",
     }
 
     /// What is done to it.

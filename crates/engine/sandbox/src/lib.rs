@@ -32,6 +32,7 @@ mod private;
 mod probe;
 mod procfs;
 mod reaper;
+mod relay;
 mod scratch;
 mod seccomp;
 mod short_path;

@@ -24,6 +24,7 @@ mod raw;
 pub mod sibling;
 pub mod stdio;
 pub mod table;
+pub mod tun;
 pub mod unforked;
 pub mod vfork;
 

@@ -16,9 +16,11 @@ mod results;
 mod resume;
 mod retention;
 mod seat;
+mod secrets;
 mod session;
 mod snapshots;
 mod waits;
+mod wants;
 
 pub use clock::Clock;
 pub use error::ControlError;
@@ -30,3 +32,4 @@ pub use retention::{Janitor, JobHold, room_for_jobs};
 pub use seat::{Seat, Seats};
 pub use snapshots::{Located, snapshot_namespace, snapshots_of};
 pub use waits::Wait;
+pub use wants::DataNode;

@@ -34,7 +34,9 @@ pub(crate) struct Session {
     pub(crate) jobs: BTreeMap<JobId, u32>,
     pub(crate) reliability: f64,
     /// Whether it is a member's, who is bound to what it joined as.
-    bound: bool,
+    pub(crate) bound: bool,
+    /// Bounds what it asks for at once.
+    pub(crate) wants: Arc<tokio::sync::Semaphore>,
     /// It offers nothing now, and keeps its room only to tell how its tasks have ended.
     reports_only: bool,
     /// Ends it, when the same node begins another.
@@ -60,6 +62,7 @@ impl Session {
             behind: self.reports_only || self.outbox.capacity() < ROOM,
             reliability: self.reliability,
             leases: self.service.keeps_leases(),
+            stages: self.service.stages(),
         }
     }
 }
@@ -189,6 +192,7 @@ impl Control {
             jobs: held.jobs.keys().map(|job| (*job, 0)).collect(),
             reliability: self.past(node).reliability,
             bound,
+            wants: Arc::new(tokio::sync::Semaphore::new(TAKE)),
             reports_only,
             over: over.clone(),
         };
@@ -205,6 +209,7 @@ impl Control {
         let to = end.to_worker.clone();
         let told = async {
             self.send_rest(node, &held, &to).await;
+            self.share_keys(node).await;
             std::future::pending().await
         };
         tokio::select! {
@@ -300,6 +305,10 @@ impl Control {
             }
             ToControl::Renew { sent } => {
                 self.renew(node, sent).await;
+                return Ok(None);
+            }
+            ToControl::Want(number, want) => {
+                self.give(node, number, want);
                 return Ok(None);
             }
             ToControl::LogsHeld(ids) => {

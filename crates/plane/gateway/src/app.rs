@@ -39,6 +39,8 @@ pub(crate) struct Common {
     pub(crate) small_bodies: Room,
     /// Held while a large submission is read: one at a time.
     pub(crate) reader: tokio::sync::Mutex<()>,
+    /// Held while a managed volume is made or removed.
+    pub(crate) volumes: tokio::sync::Mutex<()>,
     /// Room for whole answers that are being sent.
     pub(crate) answers: Room,
     /// Answers that are written while they are sent.
@@ -89,6 +91,7 @@ impl Common {
                 .into(),
             bodies: Room::new("large request bodies", config.bodies_max, config.room_wait),
             small_bodies: Room::new("request bodies", config.small_bodies_max, config.room_wait),
+            volumes: tokio::sync::Mutex::default(),
             reader: tokio::sync::Mutex::default(),
             answers: Room::new("answers", config.answers_max, config.room_wait),
             streams: Streams::default(),
@@ -118,6 +121,28 @@ impl App {
         let (key, origin) = (ask.key.clone(), ask.origin());
         ask.effect
             .record(self.control.propose_for(command, key, origin).await)
+    }
+
+    /// The namespace that a request works in.
+    pub(crate) async fn namespace(&self, ask: &Ask) -> Answered<prism_types::Name> {
+        let own = ask
+            .caller
+            .as_ref()
+            .and_then(|caller| caller.scope.namespaces.as_ref())
+            .filter(|all| all.len() == 1)
+            .and_then(|all| all.first());
+        let text = ask
+            .query
+            .text("namespace")
+            .or(own.map(prism_types::Name::as_str))
+            .unwrap_or("default");
+        Ok(self
+            .control
+            .read(|s| {
+                s.find_namespace(text, &ask.sight())
+                    .map(|found| found.name.clone())
+            })
+            .await?)
     }
 
     /// Does a thing on a node for whoever asks, and has an audit event kept unless it was certainly not done.
@@ -292,6 +317,20 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::EventVerify => events::verify(app).await,
         Op::Explain => explain::get(app, &ask).await,
         Op::ImageLoad => images::load(app, &ask).await,
+        Op::ContentMissing => crate::contents::missing(app, &ask).await,
+        Op::ContentWrite => crate::contents::write(app, &ask).await,
+        Op::JobFiles => crate::outputs::list(app, &ask).await,
+        Op::JobFile => crate::outputs::get(app, &ask).await,
+        Op::SecretList => crate::secrets::list(app, &ask).await,
+        Op::SecretGet => crate::secrets::get(app, &ask).await,
+        Op::SecretSet => crate::secrets::set(app, &ask).await,
+        Op::SecretRemove => crate::secrets::remove(app, &ask).await,
+        Op::VolumeList => crate::volumes::list(app, &ask).await,
+        Op::VolumePut => crate::volumes::put(app, &ask).await,
+        Op::VolumeRemove => crate::volumes::remove(app, &ask).await,
+        Op::ImagePull => crate::pulls::pull(app, &ask).await,
+        Op::PullList => crate::pulls::list(app, &ask).await,
+        Op::ImageRemove => crate::pulls::remove(app, &ask).await,
         Op::ImageList => images::list(app, &ask).await,
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Ask {
     pub(crate) request_id: String,
     /// What the client says it takes.
     pub(crate) accept: String,
+    /// `Range`, and `If-Range`.
+    pub(crate) range: Option<(String, Option<String>)>,
     pub(crate) last_event_id: Option<u64>,
 }
 

@@ -17,18 +17,18 @@ use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 /// How long one node may hold up the list of what all have.
-const NODE_WAIT: Duration = Duration::from_millis(500);
+pub(crate) const NODE_WAIT: Duration = Duration::from_millis(500);
 
 /// A node that is connected.
-struct Live {
-    name: String,
-    service: Arc<dyn NodeService>,
+pub(crate) struct Live {
+    pub(crate) name: String,
+    pub(crate) service: Arc<dyn NodeService>,
     /// The images that it said to have when it greeted last.
     said: Vec<String>,
 }
 
 /// Nodes that are connected; or the one that is asked for.
-async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>> {
+pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>> {
     let known: Vec<NodeRecord> = app
         .control
         .read(|s| match wanted {

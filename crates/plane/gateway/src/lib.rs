@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod admission;
 mod answer;
 mod app;
 mod ask;
@@ -19,6 +20,7 @@ mod client;
 mod cluster;
 mod config;
 mod connections;
+mod contents;
 mod desk;
 mod effect;
 mod events;
@@ -40,15 +42,18 @@ mod metrics;
 mod namespaces;
 mod nodes;
 mod output;
+mod outputs;
 mod patient;
 mod peers;
 mod pipeline;
+mod pulls;
 mod query;
 mod refuse;
 mod results;
 mod retry;
 mod room;
 mod sandboxes;
+mod secrets;
 mod server;
 mod snapshots;
 mod stream;
@@ -58,6 +63,7 @@ mod tap;
 mod tasks;
 mod tls;
 mod tokens;
+mod volumes;
 mod watch;
 
 pub use auth::{NewToken, new_token, read_token};

@@ -76,7 +76,12 @@ fn view(control: &Control, node: &Node) -> NodeView {
         cordoned: record.cordoned,
         failing: node.is_failing().then(|| FAILING.to_owned()),
         drain: drain_view(node),
-        labels: record.labels.clone(),
+        labels: record
+            .labels
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| !key.starts_with(prism_types::offer::MANAGED))
+            .collect(),
         capacity: record.capacity,
         allocated: node.reserved(),
         readings: live.as_ref().map(|l| readings(&l.readings)),

@@ -245,7 +245,7 @@ async fn hand_on(
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {
-    if route.op == Op::ChannelWrite {
+    if matches!(route.op, Op::ChannelWrite | Op::ContentWrite) {
         return;
     }
     let (token, role) = (caller.token, caller.role);
@@ -310,6 +310,12 @@ async fn serve(
         caller: caller.clone(),
         from: from.to_owned(),
         request_id: request_id.to_owned(),
+        range: text(axum::http::header::RANGE).map(|range| {
+            (
+                range.to_owned(),
+                text(axum::http::header::IF_RANGE).map(str::to_owned),
+            )
+        }),
         accept: text(ACCEPT).unwrap_or_default().to_owned(),
         last_event_id: text(HeaderName::from_static("last-event-id")).and_then(|v| v.parse().ok()),
     };
@@ -386,6 +392,9 @@ fn adds(op: Op) -> bool {
             | Op::SandboxCreate
             | Op::SnapshotCreate
             | Op::ImageLoad
+            | Op::ImagePull
+            | Op::ContentWrite
+            | Op::VolumePut
             | Op::FilePut
             | Op::ArchivePut
             | Op::TokenCreate

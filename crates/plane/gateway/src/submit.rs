@@ -9,6 +9,7 @@ use prism_spec::{SpecError, WireKind, parse_sandbox_wire, parse_wire};
 use prism_state::{Command, Reply, State, Submission};
 use prism_types::{JobId, Reason, SandboxId, SandboxState};
 
+use crate::admission::Work;
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
@@ -44,6 +45,7 @@ pub(crate) fn unexpected(reply: &Reply) -> Refusal {
 
 async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     let (key, origin, sight) = (ask.key.clone(), ask.origin(), ask.sight());
+    let fit = ask.query.given("fit");
     let Ask {
         body, room, effect, ..
     } = ask;
@@ -52,7 +54,7 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
         true => Some(app.reader.lock().await),
         false => None,
     };
-    let submission = read(kind, body).await?;
+    let mut submission = read(kind, body).await?;
     drop(room);
     let namespace = submission.spec.namespace.as_str();
     let there = |s: &State| s.find_namespace(namespace, &sight).map(drop);
@@ -65,16 +67,42 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
         None => None,
     };
     let (ms, entropy) = app.control.mint();
+    let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
+    if is_new(app, key.as_ref()).await {
+        crate::contents::check(app, spec).await?;
+        let work = Work {
+            id: id.0,
+            namespace: &spec.namespace,
+            image: &mut spec.image,
+            attached: &mut spec.attached,
+            paths: &spec.volumes,
+            isolation: spec.isolation,
+            resources: spec.resources,
+        };
+        work.admit(app, fit).await?;
+    }
+    let spec = Arc::new(submission.spec);
     let command = Command::SubmitJob(Submission {
-        id: JobId::new(ms, entropy),
-        spec: Arc::new(submission.spec),
+        id,
+        spec: spec.clone(),
         blobs: submission.blobs.into_iter().collect(),
         seed: seed(entropy),
     });
     match effect.record(app.control.propose_for(command, key, origin).await)? {
-        Reply::JobCreated { id } => Ok(id),
+        Reply::JobCreated { id } => {
+            crate::contents::keep(app, &spec, id).await;
+            Ok(id)
+        }
         other => Err(unexpected(&other)),
     }
+}
+
+/// Whether a request is not one that was answered before, which gets the same answer whatever has changed since.
+async fn is_new(app: &App, key: Option<&prism_state::IdempotencyKey>) -> bool {
+    let Some(key) = key else { return true };
+    app.control
+        .read(|s| matches!(prism_state::answered(s, key, app.control.now()), Ok(None)))
+        .await
 }
 
 /// All results are in the server's memory, and a server that is killed for it does not come up again.
@@ -141,9 +169,21 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
         spec.resources.disk =
             prism_types::Bytes::mib((part >> 20).clamp(1, 10 << 10) + size.div_ceil(1 << 20));
     }
-    let spec = Arc::new(spec);
     let (ms, entropy) = app.control.mint();
     let id = SandboxId::new(ms, entropy);
+    if is_new(app, ask.key.as_ref()).await {
+        let work = Work {
+            id: id.0,
+            namespace: &spec.namespace,
+            image: &mut spec.image,
+            attached: &mut spec.attached,
+            paths: &[],
+            isolation: prism_spec::IsolationSpec::Sandbox,
+            resources: spec.resources,
+        };
+        work.admit(app, ask.query.given("fit")).await?;
+    }
+    let spec = Arc::new(spec);
     let command = match node {
         Some(node) => Command::CreateSandboxOn { id, spec, node },
         None => Command::CreateSandbox { id, spec },

@@ -50,6 +50,10 @@ pub struct NodeConfig {
     pub sandboxes_in_memory: bool,
     /// Whether plain, unisolated tasks may run here.
     pub allow_plain: bool,
+    /// Volumes, devices, registries and bucket.
+    pub offers: prism_worker::Offers,
+    /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
+    pub cache_dir: Option<PathBuf>,
     /// Whether tasks run as plain processes where no sandbox can be made.
     pub plain_instead: bool,
     /// Whether it is there for one run and gone after it: then nothing is made ahead.
@@ -92,6 +96,8 @@ impl NodeConfig {
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
             allow_plain: false,
+            offers: prism_worker::Offers::default(),
+            cache_dir: None,
             plain_instead: false,
             is_brief: false,
             capacity: None,

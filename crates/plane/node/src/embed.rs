@@ -19,6 +19,10 @@ pub struct EmbedConfig {
     pub capacity: Resources,
     /// The port of its API; 0 for any that is free.
     pub port: u16,
+    /// What it shares with the nodes of other runs.
+    pub cache_dir: PathBuf,
+    /// Its registries.
+    pub offers: prism_worker::Offers,
 }
 
 /// An embedded node that runs.
@@ -44,6 +48,8 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeErr
         settings.token_name = Some("embedded");
         settings.api.set_port(config.port);
         settings.plain_instead = true;
+        settings.cache_dir = Some(config.cache_dir);
+        settings.offers = config.offers;
         settings.is_brief = true;
         settings.allow_plain = true;
         // Whoever runs a file of their own on their own machine decides what it is busy with.

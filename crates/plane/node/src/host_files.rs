@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, Runtime, RuntimeError, Saved};
+use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, PULLED, Runtime, RuntimeError, Saved};
 use prism_sandbox::image::ImageStore;
 use prism_sandbox::{Done, FileOp, Helpers, image_error};
 use prism_types::{Endpoint, RunId};
@@ -203,13 +203,41 @@ impl HostFiles for EngineFiles {
         }
     }
 
+    fn image_remove(&self, name: &str) -> Result<(), RuntimeError> {
+        self.run(&FileOp::RemoveImage(self.store.clone(), name.to_owned()))
+            .map(drop)
+    }
+
+    fn reclaim(&self, scratch: &Path) -> Result<(), RuntimeError> {
+        self.run(&FileOp::Reclaim(scratch.to_owned())).map(drop)
+    }
+
+    fn taken(&self, dir: &Path) -> Result<u64, RuntimeError> {
+        const ANY: u64 = 1 << 60;
+        match self.run(&FileOp::Room(dir.to_owned(), ANY))? {
+            Done::Room(room) => Ok(ANY - room),
+            other => unexpected(&other),
+        }
+    }
+
     fn images(&self) -> Result<Vec<String>, RuntimeError> {
         let list = self.images.list().map_err(image_error)?;
-        Ok(list.into_iter().map(|i| i.name.to_string()).collect())
+        Ok(list
+            .into_iter()
+            .map(|i| i.name.to_string())
+            .filter(|name| !name.starts_with(PULLED))
+            .collect())
     }
 
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {
-        let found = self.images.resolve(name).map_err(image_error)?;
+        let pulled = name.split_once("@sha256:").and_then(|(_, digest)| {
+            let mut found = self.images.resolve(&format!("{PULLED}{digest}")).ok()?;
+            found.digest = format!("sha256:{digest}");
+            Some(found)
+        });
+        let found = pulled
+            .map_or_else(|| self.images.resolve(name), Ok)
+            .map_err(image_error)?;
         let env = found.config.env.iter().filter_map(|e| e.split_once('='));
         Ok(ImageInfo {
             name: found.name.to_string(),

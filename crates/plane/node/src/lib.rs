@@ -56,7 +56,7 @@ pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_identity::{ClusterId, CommonToken, JoinToken};
 pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;
-pub use prism_worker::{Disk, PlainInstead, capacity, memory};
+pub use prism_worker::{Disk, Offers, PlainInstead, capacity, memory};
 pub use recover::{LeftBehind, Survey, Survivor, survey};
 pub use remembered::{StartedAs, started_as};
 pub use worker_node::{WorkerNode, start_worker};

@@ -354,7 +354,7 @@ pub(crate) fn open_worker(
     identity: &identity::Identity,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
-    let images = data.join("images");
+    let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
     prism_worker::make_own(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
     let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
@@ -364,6 +364,8 @@ pub(crate) fn open_worker(
     settings.labels = config.labels.clone();
     settings.capacity = config.capacity;
     settings.granted = config.granted.clone();
+    settings.offers = config.offers.clone();
+    settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
     settings.allow_plain = config.allow_plain;
     settings.sandboxes_in_memory = config.sandboxes_in_memory;
     settings.makes_ahead = !config.is_brief;
@@ -476,10 +478,11 @@ impl Node {
             let mut parts = std::pin::pin!(parts);
             // A part may wait for servers that are gone, and whoever stops a container does not.
             let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
-            let (runtime, runs_end) = (self.runtime, self.runs_end);
+            let (runtime, runs_end, id) = (self.runtime, self.runs_end, self.id);
             let ended = tokio::task::spawn_blocking(move || {
                 if runs_end {
                     runtime.shutdown();
+                    Worker::remove_secrets(id);
                 }
             });
             if !has_stopped {

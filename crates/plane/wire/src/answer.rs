@@ -151,6 +151,7 @@ async fn carry_out(node: &dyn NodeService, request: Request) -> Vec<u8> {
         Request::Channel(sandbox, call) => encode(&node.channel(sandbox, call).await),
         Request::SnapshotCall(call) => encode(&node.snapshot_call(call).await),
         Request::IsStopped(sandbox) => encode(&node.is_stopped(sandbox).await),
+        Request::Data(call) => encode(&node.data(call).await),
         Request::Images => encode(&node.images().await),
     }
 }

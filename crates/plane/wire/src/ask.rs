@@ -109,6 +109,17 @@ impl NodeService for RemoteNode {
         self.version >= crate::versions::LEASES
     }
 
+    fn stages(&self) -> bool {
+        self.version >= crate::versions::STAGING
+    }
+
+    fn data(
+        &self,
+        call: prism_link::DataCall,
+    ) -> BoxFuture<'_, Result<prism_link::DataAnswer, NodeError>> {
+        Box::pin(self.ask(Request::Data(call)))
+    }
+
     fn round_trip(&self) -> Option<Duration> {
         self.round_trip.get()
     }

@@ -43,12 +43,14 @@ pub(crate) enum Request {
     Channel(SandboxId, ChannelCall),
     SnapshotCall(SnapshotCall),
     IsStopped(SandboxId),
+    Data(prism_link::DataCall),
 }
 
 impl Request {
     /// The first version of the session that has it.
     pub(crate) fn since(&self) -> u16 {
         match self {
+            Self::Data(_) => versions::STAGING,
             Self::SnapshotCall(SnapshotCall::Unused(_)) => versions::RETENTION,
             Self::Channel(..) | Self::SnapshotCall(_) | Self::IsStopped(_) => versions::CHANNELS,
             _ => versions::OURS.0,

@@ -7,12 +7,12 @@
 use bytes::Bytes as Blob;
 use prism_link::{JobBundle, ToControl, ToWorker};
 use prism_spec::JobSpec;
-use prism_types::JobId;
+use prism_types::{JobId, Keyed};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version that this program speaks: its own, and those of the releases before.
-pub(crate) const OURS: (u16, u16) = (1, 8);
+pub(crate) const OURS: (u16, u16) = (1, 9);
 
 /// The first version that has leases.
 pub(crate) const LEASES: u16 = 2;
@@ -23,6 +23,8 @@ pub(crate) const RESUMES: u16 = 3;
 pub(crate) const CHANNELS: u16 = 7;
 /// The first version in which output and snapshots are removed by rule.
 pub(crate) const RETENTION: u16 = 8;
+/// The first version with contents, secrets and attachments.
+pub(crate) const STAGING: u16 = 9;
 
 /// The form of specs in a version.
 fn form_in(version: u16) -> u8 {
@@ -31,6 +33,7 @@ fn form_in(version: u16) -> u8 {
         LEASES..=RESUMES => 2,
         4 => 4,
         5 => 5,
+        6..STAGING => 9,
         _ => JobSpec::FORMS,
     }
 }
@@ -50,6 +53,7 @@ pub(crate) trait Message: Serialize + DeserializeOwned {
 fn since_of_report(said: &ToControl) -> u16 {
     match said {
         ToControl::Renew { .. } => LEASES,
+        ToControl::Want(..) => STAGING,
         ToControl::LogsHeld(_) => RETENTION,
         ToControl::Resume(_) | ToControl::Held(_) => RESUMES,
         _ => OURS.0,
@@ -59,6 +63,7 @@ fn since_of_report(said: &ToControl) -> u16 {
 fn since_of_order(said: &ToWorker) -> u16 {
     match said {
         ToWorker::Renewed { .. } => LEASES,
+        ToWorker::Given(..) => STAGING,
         ToWorker::LogOwners(_) => RETENTION,
         ToWorker::SandboxHalt(_) | ToWorker::SandboxesKept(_) => CHANNELS,
         ToWorker::Compare(_) | ToWorker::Unwanted { .. } => RESUMES,
@@ -90,6 +95,13 @@ impl Message for ToWorker {
                 Self::SandboxStop(Vec::new()).write(version)
             }
             said if since_of_order(said) > version => None,
+            Self::SandboxStart(all) if version >= STAGING => {
+                let attached: Vec<_> = all
+                    .iter()
+                    .map(|(_, spec)| Keyed(spec.attached.0.clone()))
+                    .collect();
+                postcard::to_stdvec(&(self, attached)).ok()
+            }
             Self::Job(bundle) => write_job(bundle, form_in(version)),
             said => postcard::to_stdvec(said).ok(),
         }
@@ -99,8 +111,16 @@ impl Message for ToWorker {
         match bytes.split_first() {
             Some((&JOB, body)) => read_job(body, form_in(version)).ok(),
             _ => {
-                let said = postcard::from_bytes(bytes).ok();
-                said.filter(|said| since_of_order(said) <= version)
+                let (mut said, rest) = postcard::take_from_bytes(bytes).ok()?;
+                if let (Self::SandboxStart(all), STAGING..) = (&mut said, version) {
+                    for ((_, spec), attached) in all
+                        .iter_mut()
+                        .zip(postcard::from_bytes::<Vec<Keyed<_>>>(rest).ok()?)
+                    {
+                        std::sync::Arc::make_mut(spec).attached.0 = attached.0;
+                    }
+                }
+                Some(said).filter(|said| since_of_order(said) <= version)
             }
         }
     }

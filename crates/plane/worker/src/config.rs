@@ -27,6 +27,10 @@ pub struct Config {
     pub labels: Labels,
     /// Where its files are: `logs/`, `jobs/`, `scratch/`, `sandboxes/`, `snapshots/`.
     pub data_dir: PathBuf,
+    /// Where `contents/`, kept `volumes/` and `gpus/` are: there too, unless it shares them with the nodes of other runs.
+    pub cache_dir: PathBuf,
+    /// Volumes, devices, registries and bucket.
+    pub offers: crate::Offers,
     /// What it offers; `None`: what the machine has.
     pub capacity: Option<Resources>,
     /// What it offers in place of that from when this is set; it only grows.
@@ -71,6 +75,8 @@ impl Config {
             node,
             name,
             labels: Labels::new(),
+            cache_dir: data_dir.clone(),
+            offers: crate::Offers::default(),
             data_dir,
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),

@@ -80,6 +80,7 @@ pub fn capacity(data_dir: &Path) -> Resources {
         cpu: MilliCpu(milli_cpus()),
         memory: Bytes(memory - memory / 10),
         disk: Bytes(total.saturating_sub(used)),
+        gpu: prism_types::MilliGpu(1_000 * crate::staging::gpus::find().len() as u32),
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{Config, PlainInstead, inputs};
 const MEMORY_MIN: Bytes = Bytes::mib(8);
 /// What a sandbox may write to disk when it does not say, as its files are always there, for snapshots; and a task whose files are there
 /// though it asked for no disk.
-const UNASKED_DISK: Bytes = Bytes::mib(10 << 10);
+pub(crate) const UNASKED_DISK: Bytes = Bytes::mib(10 << 10);
 /// Open files per process, or as many as the server may have: databases and merges ask for so many.
 const NOFILE: u32 = 65_536;
 
@@ -93,7 +93,7 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
     let refuse = |why: &str| Err(RuntimeError::Unsupported(why.to_owned()));
     let plain_instead = match config.plain_instead {
         PlainInstead::None => false,
-        PlainInstead::WithDisk => spec.resources.disk.0 > 0,
+        PlainInstead::WithDisk => spec.resources.disk.0 > 0 || spec.has_outputs(),
         PlainInstead::All => true,
     };
     match spec.isolation {
@@ -110,10 +110,16 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
 }
 
 /// Where a task writes.
-fn scratch_of(config: &Config, id: &RunId, given: &Resources, isolation: Isolation) -> Scratch {
+fn scratch_of(
+    config: &Config,
+    id: &RunId,
+    given: &Resources,
+    isolation: Isolation,
+    has_outputs: bool,
+) -> Scratch {
     let memory = given.memory.max(MEMORY_MIN);
     let bytes = match (isolation, given.disk) {
-        (Isolation::Sandboxed, Bytes(0)) if config.files_on_disk => UNASKED_DISK,
+        (Isolation::Sandboxed, Bytes(0)) if config.files_on_disk || has_outputs => UNASKED_DISK,
         (Isolation::Sandboxed, Bytes(0)) => return Scratch::Memory { bytes: memory },
         // Without a number a plain process writes as much as it may, on the person's own disk.
         (_, disk) => disk,
@@ -181,6 +187,26 @@ fn usual_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'stat
     in_sandbox.chain(UNBOUND).copied()
 }
 
+fn add_defaults(
+    env: &mut Env,
+    spec: &JobSpec,
+    image_env: Vec<(String, String)>,
+    isolation: Isolation,
+) {
+    for (name, value) in &image_env {
+        // Of these a task has Prism's only where its image says nothing.
+        let is_usual = [("PATH", prism_spec::TASK_PATH), ("LANG", "C.UTF-8")]
+            .contains(&(name, env.get(name).unwrap_or_default()));
+        match is_usual && !spec.env.contains_key(name) {
+            true => env.set(name, value),
+            false => env.set_default(name, value),
+        }
+    }
+    for (name, value) in usual_env(isolation) {
+        env.set_default(name, value);
+    }
+}
+
 /// What to launch for a task.
 pub(crate) fn task(
     config: &Config,
@@ -203,12 +229,7 @@ pub(crate) fn task(
     if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
         crate::caller::pass_on(&mut env);
     }
-    for (name, value) in &image_env {
-        env.set_default(name, value);
-    }
-    for (name, value) in usual_env(isolation) {
-        env.set_default(name, value);
-    }
+    add_defaults(&mut env, spec, image_env, isolation);
     let mut inline: Vec<InlineFile> = command
         .inline_files
         .into_iter()
@@ -226,7 +247,7 @@ pub(crate) fn task(
     layers.extend(volumes(config, spec)?);
     let resources = spec.resources_of(task.index);
     let is_aggregate = spec.sweep().is_some_and(|s| s.is_aggregate(task.index));
-    let scratch = scratch_of(config, &id, resources, isolation);
+    let scratch = scratch_of(config, &id, resources, isolation, spec.has_outputs());
     Ok(Launch {
         logs: task_logs(&config.data_dir, reference),
         isolation,
@@ -311,7 +332,8 @@ pub(crate) fn sandbox(
 
 /// The environment of an exec: a path and a home, then what the image and the sandbox set, then what the caller sets.
 pub(crate) fn exec_env(
-    files: &dyn HostFiles,
+    shared: &crate::session::Shared,
+    id: SandboxId,
     spec: &SandboxSpec,
     own: Vec<(String, String)>,
     has_user: bool,
@@ -327,13 +349,30 @@ pub(crate) fn exec_env(
     env.extend(of_its_share(spec.resources.cpu));
     env.extend(for_local_git(&spec.image));
     env.extend((disk > 0).then_some((prism_types::DISK_VARIABLE, disk)));
-    env.extend(image(files, &spec.image)?.1);
+    env.extend(image(&*shared.files, &spec.image)?.1);
     if has_user {
         // Another user's are looked up inside.
         env.remove("HOME");
         env.remove("USER");
     }
     env.extend(&spec.env);
+    let secrets = crate::staging::secrets::variables(&shared.config, id.0, &spec.attached);
+    env.extend(
+        secrets
+            .map_err(|e| {
+                RuntimeError::Unavailable(format!(
+                    "its secrets cannot be read: {e}; stop and start it"
+                ))
+            })?
+            .iter(),
+    );
+    if !spec.resources.gpu.is_none() {
+        shared.gpus.variables(
+            &RunId::sandbox(id),
+            (Isolation::Sandboxed, spec.image != ImageRef::Host),
+            &mut env,
+        );
+    }
     env.extend(own);
     if let Some(path) = env.get("PATH")
         && !path.split(':').any(|dir| dir == prism_runtime::TOOLS)

@@ -16,7 +16,7 @@ fn prefix(stream: Stream) -> &'static str {
 }
 
 /// Segments of a stream with the offset of their first byte, in order. No directory: none.
-fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathBuf)>> {
+pub(crate) fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathBuf)>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

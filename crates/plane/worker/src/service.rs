@@ -18,6 +18,7 @@ use crate::sandboxes::{ExecRecord, Phase};
 use crate::session::{Shared, now};
 
 mod changes;
+mod data;
 mod followers;
 mod output;
 mod snapshots;
@@ -237,7 +238,7 @@ fn launch_exec(
     let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
     let has_user = prism_types::split_user(&request.argv).0.is_some();
     let mut env =
-        launch::exec_env(&*shared.files, &spec, request.env, has_user).map_err(rejection)?;
+        launch::exec_env(shared, sandbox, &spec, request.env, has_user).map_err(rejection)?;
     if request.tty.is_some() {
         env.set_default("TERM", "xterm");
     }
@@ -454,13 +455,24 @@ impl NodeService for Service {
                 .files
                 .image_load(Path::new(&path), name.as_deref())
                 .map_err(rejection)?;
-            s.images_changed.notify_one();
+            s.offers_changed.notify_one();
             Ok(loaded)
         })
     }
 
     fn images(&self) -> Answer<'_, Vec<String>> {
-        self.blocking(move |s| s.files.images().map_err(rejection))
+        self.blocking(move |s| {
+            Ok(s.files
+                .images()
+                .map_err(rejection)?
+                .into_iter()
+                .chain(crate::staging::images::pulled(s))
+                .collect())
+        })
+    }
+
+    fn data(&self, call: prism_link::DataCall) -> Answer<'_, prism_link::DataAnswer> {
+        self.blocking(move |s| data::answer(s, call))
     }
 }
 

@@ -21,7 +21,7 @@ use crate::queue::Queue;
 use crate::sandboxes::Table;
 use crate::scratch::Spares;
 use crate::spread::each_apart;
-use crate::{Config, PlainInstead, retention, service};
+use crate::{Config, PlainInstead, retention, service, staging};
 
 mod events;
 mod greeting;
@@ -30,6 +30,7 @@ mod orders;
 mod reports;
 mod restores;
 mod sandboxes;
+mod staged;
 
 use reports::Reports;
 use restores::Restores;
@@ -86,10 +87,13 @@ pub(crate) struct Shared {
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: Table,
     pub(crate) spares: Spares,
+    pub(crate) gpus: staging::gpus::Gpus,
+    pub(crate) pulls: staging::images::Pulls,
+    pub(crate) wants: staging::wants::Wants,
     pub(crate) readers: crate::sandboxes::Readers,
     pub(crate) channels: crate::channels::Channels,
-    /// Told when an image was loaded.
-    pub(crate) images_changed: tokio::sync::Notify,
+    /// Told when its images or volumes have changed.
+    pub(crate) offers_changed: tokio::sync::Notify,
     /// Tasks that wait or run here: their output is not at its end.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }
@@ -109,6 +113,7 @@ pub struct Worker {
     reports: Reports,
     logs: kept_logs::KeptLogs,
     restores: Restores,
+    staging: staged::Staging,
     lease: Lease,
     /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
     unwanted: BTreeSet<TaskRef>,
@@ -159,6 +164,17 @@ fn directory_error(path: &Path, e: std::io::Error) -> WorkerError {
     WorkerError::Directory(path.display().to_string(), e)
 }
 
+/// Settles what depends on what the host can do.
+fn adapt(config: &mut Config, runtime: &dyn Runtime) {
+    let capabilities = runtime.capabilities();
+    if config.plain_instead != PlainInstead::None {
+        config.plain_instead = facts::lacking(&capabilities);
+    }
+    config.sandboxes_in_memory &= facts::lacking(&capabilities) == PlainInstead::WithDisk;
+    config.refuses_memory = facts::lacks_groups(&capabilities);
+    config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
+}
+
 fn make_directories(config: &Config) -> Result<(), WorkerError> {
     for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
         let path = config.data_dir.join(name);
@@ -195,13 +211,7 @@ impl Worker {
         let runtime = runtime(sink).map_err(WorkerError::Runtime)?;
         // Before anything is taken for a leftover.
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
-        let capabilities = runtime.capabilities();
-        if config.plain_instead != PlainInstead::None {
-            config.plain_instead = facts::lacking(&capabilities);
-        }
-        config.sandboxes_in_memory &= facts::lacking(&capabilities) == PlainInstead::WithDisk;
-        config.refuses_memory = facts::lacks_groups(&capabilities);
-        config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
+        adapt(&mut config, &*runtime);
         let table = config.data_dir.join("sandboxes");
         let table = Table::load(&table).map_err(|e| match e.kind() {
             io::ErrorKind::InvalidData => WorkerError::Damaged(e),
@@ -216,7 +226,11 @@ impl Worker {
             config.pressure_memory,
             config.pressure_disk,
         );
+        let (staging, wants) = staged::Staging::new();
         let shared = Arc::new(Shared {
+            gpus: staging::gpus::Gpus::open(&config),
+            pulls: Default::default(),
+            wants,
             config,
             runtime,
             files,
@@ -224,7 +238,7 @@ impl Worker {
             spares,
             readers: crate::sandboxes::Readers::default(),
             channels: crate::channels::Channels::default(),
-            images_changed: tokio::sync::Notify::new(),
+            offers_changed: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
         });
         let reports = Reports::new(shared.clone());
@@ -241,6 +255,7 @@ impl Worker {
             reports,
             logs: kept_logs::KeptLogs::new(),
             restores: Restores::new(),
+            staging,
             lease: Lease::default(),
             unwanted: BTreeSet::new(),
             unclaimed: BTreeSet::new(),
@@ -259,6 +274,11 @@ impl Worker {
         Ok(worker)
     }
 
+    /// Removes the secrets of a node all of whose runs have ended with it.
+    pub fn remove_secrets(node: prism_types::NodeId) {
+        staging::secrets::keep_only(node, |_| false);
+    }
+
     /// What answers the gateway about this node.
     pub fn service(&self) -> Arc<dyn NodeService> {
         Arc::new(service::Service::new(self.shared.clone()))
@@ -273,7 +293,21 @@ impl Worker {
             .collect();
         let data = &self.shared.config.data_dir;
         let discard = |dir: &Path| self.shared.files.discard(dir).map_err(io::Error::other);
+        let tasks = || observed.iter().filter_map(|o| o.id.as_task());
+        self.shared.gpus.keep_only(|run| live.contains(run));
+        let is_held = |id| {
+            tasks().any(|task| task.job.0 == id)
+                || live.contains(RunId::sandbox(prism_types::SandboxId(id)).as_str())
+        };
+        staging::secrets::keep_only(self.shared.config.node, is_held);
+        let store = staging::store(&self.shared.config);
+        let _next_time = store
+            .0
+            .exists()
+            .then(|| std::thread::Builder::new().spawn(move || store.sweep()));
         let mut wanted = live.clone();
+        // What has ended meanwhile has its outputs there.
+        wanted.extend(tasks().map(|task| RunId::task(task).to_string()));
         wanted.extend(
             self.shared
                 .table
@@ -317,6 +351,9 @@ impl Worker {
                     return;
                 }
             }
+            self.staging
+                .unanswered()
+                .for_each(|want| self.reports.push(want));
             let mut orders: Vec<ToWorker> = Vec::new();
             let mut heartbeat =
                 tokio::time::interval(Duration::from_millis(self.shared.config.heartbeat.0));
@@ -338,6 +375,7 @@ impl Worker {
                         }
                     }
                     Some(batch) = self.events.recv() => self.on_events(batch),
+                    Some(news) = self.staging.next() => self.on_staging(news),
                     Some(done) = self.restores.next() => self.on_restored(done),
                     Some(done) = self.reports.collected() => self.reports.on_collected(done),
                     permit = end.to_control.reserve(), if self.reports.pending() => {
@@ -350,7 +388,7 @@ impl Worker {
                         if self.is_resized() { break; }
                         self.on_heartbeat();
                     }
-                    () = shared.images_changed.notified() => {
+                    () = shared.offers_changed.notified() => {
                         self.greet_again();
                     }
                     _ = pace.tick(), if busy => {
@@ -416,6 +454,7 @@ impl Worker {
         self.ask_for_time();
         self.reports.repeat();
         self.keep_logs();
+        self.count_volumes();
         self.remove_long_unknown();
         self.shared.channels.sweep();
         self.shared.table.sweep();

@@ -88,6 +88,11 @@ pub enum Command {
     /// Load images and see which there are
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
+    /// Make and list the volumes that work asks for by name
+    #[command(subcommand)]
+    Volume(verb::volume::VolumeCommand),
+    /// Keep passwords and keys for work
+    Secret(verb::secret::SecretArgs),
     /// Look at the machines, and say which take new work
     #[command(subcommand)]
     Node(verb::node::NodeCommand),
@@ -134,9 +139,15 @@ impl Command {
             Self::Sweep(c) => ("sweep", true, c.about()),
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Image(c) => {
-                let load = matches!(c, verb::image::ImageCommand::Load { .. });
+                let load = !matches!(c, verb::image::ImageCommand::Ls(_));
                 ("image", true, (None, load))
             }
+            Self::Volume(c) => (
+                "volume",
+                true,
+                (None, !matches!(c, verb::volume::VolumeCommand::Ls(_))),
+            ),
+            Self::Secret(_) => ("secret", true, (None, false)),
             Self::Node(c) => ("node", true, c.about()),
             Self::Token(c) => {
                 let ls = matches!(c, verb::token::TokenCommand::Ls(_));

@@ -57,7 +57,7 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
 }
 
 /// The words of all its commands, and the values of its variables.
-fn texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
+pub fn texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
     let commands: Vec<&Vec<String>> = match &spec.work {
         Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
         Work::List { tasks } => tasks.iter().map(|task| &task.command).collect(),

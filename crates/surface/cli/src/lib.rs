@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod attach_args;
 mod broken_pipe;
 mod cli;
 pub mod context;
@@ -17,10 +18,12 @@ mod input;
 pub mod kept_context;
 mod links;
 mod listing;
+mod local;
 mod manual;
 mod output;
 mod own_node;
 mod pages;
+mod project;
 mod script_file;
 mod sent_folder;
 mod server;
@@ -138,8 +141,28 @@ fn dispatch(cli: Cli, out: &Out) -> Done {
         Command::Server(verb::server::ServerCommand::BootstrapToken) => {
             verb::server::bootstrap_token(out)
         }
+        Command::Secret(args) if args.local || is_for_runs_here(&globals, out)? => {
+            finish(runtime()?, verb::secret::run(args, None, out))
+        }
+        command @ (Command::Image(_) | Command::Volume(_)) if is_for_runs_here(&globals, out)? => {
+            finish(
+                runtime()?,
+                local::with_node(out, async |server| ask(command, server, out).await),
+            )
+        }
         other => with_server(other, &globals, out),
     }
+}
+
+/// Whether `run` would do without a server, so that its own images, volumes and secrets are meant. Says so.
+fn is_for_runs_here(globals: &Globals, out: &Out) -> Result<bool, Failure> {
+    let is_so = starting::target(globals)?
+        .as_ref()
+        .is_none_or(verb::run::is_gone);
+    if is_so {
+        out.note("no server is known or reached; this is about runs on this machine without one");
+    }
+    Ok(is_so)
 }
 
 /// What ran here without a server is looked at here too.
@@ -193,7 +216,9 @@ fn is_retry_of_run(command: &Command) -> bool {
 
 fn visit_of(command: &Command) -> Visit {
     match command {
-        Command::Sweep(SweepCommand::Get { .. }) => Visit::Peek,
+        Command::Sweep(
+            SweepCommand::Get { .. } | SweepCommand::Files(_) | SweepCommand::Report { .. },
+        ) => Visit::Peek,
         Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => Visit::Run,
         Command::Job(JobCommand::Cancel(_)) => Visit::End,
         Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => Visit::Peek,
@@ -349,6 +374,8 @@ async fn carry_out(command: Command, server: &Server, out: &Out) -> Done {
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
+        Command::Volume(command) => verb::volume::run(command, server, out).await,
+        Command::Secret(args) => verb::secret::run(args, Some(server), out).await,
         Command::Node(command) => verb::node::run(command, server, out).await,
         Command::Peer(command) => verb::peer::run(command, server, out).await,
         Command::Info(args) => verb::info::run(&args, server, out).await,

@@ -64,8 +64,8 @@ impl SentFolder {
                 } else {
                     folders.push(path);
                 }
-                if found.files.len() > limits::FILES_MAX {
-                    let most = limits::FILES_MAX;
+                if found.files.len() > limits::TREE_FILES_MAX {
+                    let most = limits::TREE_FILES_MAX;
                     return Err(format!(
                         "it has more than {most} files: name those that the job needs, show the folder with `volumes`, or put it into an image"
                     ));

@@ -72,7 +72,7 @@ fn meant(path: &Path) -> String {
 /// As [`document`], and when a file that it names is missing, too large or elsewhere.
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
-    resolve(document, (&directory, &directory), false).map_err(|e| match e {
+    resolve(document, (&directory, &directory), Some(path)).map_err(|e| match e {
         Unresolved::Spec(e) => Failure::invalid(e),
         Unresolved::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })
@@ -85,7 +85,7 @@ pub fn submission(path: &Path) -> Result<Submission, Failure> {
 pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, Failure> {
     let document = parse("command line", json.to_string().as_bytes())?;
     // Who types a folder means the one that is seen from here, wherever the script lies.
-    resolve(document, (directory, Path::new(".")), true).map_err(|e| match e {
+    resolve(document, (directory, Path::new(".")), None).map_err(|e| match e {
         Unresolved::Spec(e) | Unresolved::File(e) => Failure::invalid(e),
     })
 }
@@ -129,32 +129,19 @@ fn of_shell(name: &str, bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// `follows` takes links to wherever they lead: who typed their names means that. A job file may be somebody else's.
+/// Without a file of its own, links are taken to wherever they lead: who typed their names means that. A job file may be somebody else's.
 fn resolve(
     mut document: Document,
     (directory, volumes): (&Path, &Path),
-    follows: bool,
+    own_file: Option<&Path>,
 ) -> Result<Submission, Unresolved> {
+    let follows = own_file.is_none();
     if let Document::Sandbox(_) = document {
         let text = "it holds a sandbox; make it with `prismctl sandbox create FILE`";
         return Err(Unresolved::File(text.to_owned()));
     }
-    let wanted = document.wanted_files();
-    let named: BTreeSet<String> = wanted.iter().map(|file| file.path.clone()).collect();
-    let mut folders = Vec::new();
-    for folder in wanted {
-        if !directory.join(&folder.path).is_dir() {
-            continue;
-        }
-        let sent = SentFolder::read(directory, &folder.path, &named).map_err(|e| {
-            Unresolved::File(format!(
-                "{}: cannot read {}: {e}",
-                folder.field, folder.path
-            ))
-        })?;
-        document.open_folder(&folder.path, &sent.files);
-        folders.push(sent);
-    }
+    let folders = open_folders(&mut document, directory)?;
+    let large = take_large(&mut document, directory, follows).map_err(Unresolved::File)?;
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
     for wanted in document.wanted_files() {
         let size = directory
@@ -182,6 +169,7 @@ fn resolve(
         .resolve(contents)
         .map_err(|e| Unresolved::Spec(e.to_string()))?;
     volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
+    crate::project::read(&mut submission, directory, &large, own_file).map_err(Unresolved::File)?;
     let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;
     for folder in folders {
         folder.note_unsent(&submission.spec);
@@ -195,10 +183,103 @@ fn resolve(
     Ok(submission)
 }
 
+/// Puts files in the place of patterns and folders.
+fn open_folders(document: &mut Document, directory: &Path) -> Result<Vec<SentFolder>, Unresolved> {
+    let top = directory.canonicalize().unwrap_or_default();
+    for Wanted { path, field, .. } in document
+        .wanted_files()
+        .iter()
+        .filter(|file| file.path.contains(['*', '?', '[']) && !top.join(&file.path).exists())
+    {
+        let as_in_shells = glob::MatchOptions {
+            require_literal_leading_dot: true,
+            ..glob::MatchOptions::new()
+        };
+        let found = glob::glob_with(
+            &format!(
+                "{}/{}",
+                glob::Pattern::escape(&top.to_string_lossy()),
+                path.strip_suffix("/**").unwrap_or(path)
+            ),
+            as_in_shells,
+        );
+        let found: Vec<PathBuf> = found
+            .into_iter()
+            .flatten()
+            .collect::<Result<_, _>>()
+            .map_err(|e| Unresolved::File(format!("{field}: {e}")))?;
+        if found.is_empty() {
+            return Err(Unresolved::File(format!("{field}: no file matches {path}")));
+        }
+        document.open_folder(
+            path,
+            &Vec::from_iter(
+                found
+                    .iter()
+                    .flat_map(|path| path.strip_prefix(&top))
+                    .map(|path| path.display().to_string()),
+            ),
+        );
+    }
+    let wanted = document.wanted_files();
+    let named: BTreeSet<String> = wanted.iter().map(|file| file.path.clone()).collect();
+    let mut folders = Vec::new();
+    for folder in wanted {
+        if !directory.join(&folder.path).is_dir() {
+            continue;
+        }
+        let sent = SentFolder::read(directory, &folder.path, &named).map_err(|e| {
+            Unresolved::File(format!(
+                "{}: cannot read {}: {e}",
+                folder.field, folder.path
+            ))
+        })?;
+        document.open_folder(&folder.path, &sent.files);
+        folders.push(sent);
+    }
+    Ok(folders)
+}
+
+/// Takes `files` out of a document where they are too many or too large for a request. They are uploaded.
+fn take_large(
+    document: &mut Document,
+    directory: &Path,
+    follows: bool,
+) -> Result<Vec<String>, String> {
+    let mut wanted = document.wanted_files();
+    wanted.retain(|file| !file.field.starts_with("map"));
+    let bytes: u64 = wanted
+        .iter()
+        .flat_map(|file| directory.join(&file.path).metadata())
+        .map(|meta| meta.len())
+        .sum();
+    match document {
+        Document::Job(draft) | Document::Sweep(draft)
+            if bytes > limits::CONTENTS_MAX || wanted.len() > limits::FILES_MAX =>
+        {
+            for file in &wanted {
+                open_wanted(directory, file, follows)
+                    .map_err(|e| format!("{}: cannot read {}: {e}", file.field, file.path))?;
+            }
+            Ok(draft.take_shared_files())
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
 type Found = ((u32, Vec<u8>), TimeMs);
 
 /// A file's permission bits and bytes, and when it was changed.
 fn wanted_file(directory: &Path, wanted: &Wanted, follows: bool) -> Result<Found, String> {
+    let file = open_wanted(directory, wanted, follows)?;
+    let meta = file.metadata().map_err(|e| e.to_string())?;
+    let mode = meta.permissions().mode() & 0o777;
+    let ms = meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000;
+    let bytes = at_most(file, wanted.max_bytes).map_err(|e| e.to_string())?;
+    Ok(((mode, bytes), TimeMs(u64::try_from(ms).unwrap_or_default())))
+}
+
+fn open_wanted(directory: &Path, wanted: &Wanted, follows: bool) -> Result<File, String> {
     let base = directory.canonicalize().map_err(|e| e.to_string())?;
     let path = base.join(&wanted.path);
     let real = path.canonicalize().map_err(|e| {
@@ -215,12 +296,7 @@ fn wanted_file(directory: &Path, wanted: &Wanted, follows: bool) -> Result<Found
             wanted.path
         ));
     }
-    let file = open(&real).map_err(|e| e.to_string())?;
-    let meta = file.metadata().map_err(|e| e.to_string())?;
-    let mode = meta.permissions().mode() & 0o777;
-    let ms = meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000;
-    let bytes = at_most(file, wanted.max_bytes).map_err(|e| e.to_string())?;
-    Ok(((mode, bytes), TimeMs(u64::try_from(ms).unwrap_or_default())))
+    open(&real).map_err(|e| e.to_string())
 }
 
 /// Opens a regular file; never waits for a pipe.

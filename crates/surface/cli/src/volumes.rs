@@ -175,14 +175,14 @@ pub fn doubts(spec: &JobSpec) -> Vec<String> {
         .collect()
 }
 
-fn with_home(path: &str) -> PathBuf {
+pub fn with_home(path: &str) -> PathBuf {
     match (path.strip_prefix("~/"), std::env::home_dir()) {
         (Some(rest), Some(home)) => home.join(rest),
         _ => PathBuf::from(path),
     }
 }
 
-fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
+pub fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
     let real = directory.join(with_home(&volume.path)).canonicalize();
     // It may be one that only the nodes have.
     if real.is_err() && volume.path.starts_with('/') {

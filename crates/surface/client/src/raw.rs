@@ -85,6 +85,13 @@ impl Ask {
         self
     }
 
+    /// With a body of bytes.
+    #[must_use]
+    pub fn bytes(mut self, body: Vec<u8>) -> Self {
+        self.body = body.into();
+        self
+    }
+
     /// Under this idempotency key; one is made for every change that has none.
     #[must_use]
     pub fn key(mut self, key: impl Into<String>) -> Self {
@@ -119,13 +126,30 @@ impl Ask {
             prism_api::Method::Delete => Call::change(Method::DELETE, target),
         };
         if !self.body.is_empty() {
-            call = call.raw(self.body, "application/json");
+            call = call.raw(
+                self.body,
+                match route.request {
+                    prism_api::Payload::Raw => "application/octet-stream",
+                    _ => "application/json",
+                },
+            );
         }
         call.keyed(self.key).patient(self.patience)
     }
 }
 
 impl Client {
+    /// Asks for a file from an offset on.
+    ///
+    /// # Errors
+    /// As [`Client::ask`].
+    pub async fn download(&self, ask: Ask, offset: u64) -> Result<crate::ByteStream> {
+        let mut call = ask.call();
+        call.headers
+            .extend((offset > 0).then(|| ("range", format!("bytes={offset}-"))));
+        Ok(crate::ByteStream::new(self.clone(), self.send(call).await?))
+    }
+
     /// Asks, and answers with the JSON as it came; `null` for an empty answer.
     ///
     /// # Errors

@@ -18,11 +18,14 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "make a sandbox; answers when it runs or has failed",
     )
-    .query(&[param(
-        "wait",
-        ParamKind::Flag,
-        "`false` answers as soon as it is accepted",
-    )])
+    .query(&[
+        crate::row::FIT,
+        param(
+            "wait",
+            ParamKind::Flag,
+            "`false` answers as soon as it is accepted",
+        ),
+    ])
     .takes(Payload::Spec("sandbox"))
     .optional()
     .created()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Bytes, Labels, MilliCpu, Millis, Name, Resources, TimeMs};
+use prism_types::{Bytes, Keyed, Labels, MilliCpu, MilliGpu, Millis, Name, Resources, TimeMs};
 
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
@@ -13,7 +13,9 @@ use crate::limits;
 pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let (retries, backoff) = retries(top)?;
     let isolation = isolation(top)?;
+    let mut attached = super::attachments::attachments(top, isolation)?;
     Ok(JobSpec {
+        project: Keyed(super::project::project(top, &attached)?),
         name: top.need(noun)?.name()?,
         namespace: namespace(top)?,
         group: top.get("group").map(|c| c.name()).transpose()?,
@@ -52,7 +54,8 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
         single_instance: single_instance(top, isolation)?,
         grace: grace(top)?,
         file_times: file_times(top)?,
-        volumes: super::volumes::volumes(top)?,
+        volumes: std::mem::take(&mut attached.paths),
+        attached: Keyed(attached),
         time_counts: false,
         aggregate_resources: None,
         budget: None,
@@ -199,7 +202,7 @@ pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
     let usual = Resources {
         cpu: MilliCpu(1_000),
         memory: limits::MEMORY_USUAL,
-        disk: Bytes(0),
+        ..Resources::default()
     };
     resources_or(top, usual)
 }
@@ -211,8 +214,8 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
         return Ok(resources);
     };
     table.only(
-        "a table of cpu, memory and disk",
-        &["cpu", "memory", "disk"],
+        "a table of cpu, memory, disk and gpu",
+        &["cpu", "memory", "disk", "gpu"],
     )?;
     if let Some(c) = table.get("cpu") {
         resources.cpu = c.parse("an amount of cpu such as 2, 0.5 or 500m")?;
@@ -233,6 +236,12 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
     }
     if let Some(c) = table.get("disk") {
         resources.disk = c.parse("a size such as 256Mi, 1G or 4096")?;
+    }
+    if let Some(c) = table.get("gpu") {
+        resources.gpu = c.parse("a number of GPUs such as 1, or a share of one such as 0.25")?;
+        if resources.gpu > MilliGpu::ONE && !resources.gpu.0.is_multiple_of(MilliGpu::ONE.0) {
+            return Err(c.error("expected whole GPUs, or a share of one such as 0.25"));
+        }
     }
     Ok(resources)
 }

@@ -36,6 +36,16 @@ const FIELDS: &[&str] = &[
     "labels",
     "single_instance",
     "volumes",
+    "network",
+    "publish",
+    "secrets",
+    "devices",
+    "project",
+    "python",
+    "environments",
+    "trees",
+    "outputs",
+    "repeat",
 ];
 
 pub(super) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
@@ -43,16 +53,18 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
     let spec = common::base(top, "job")?;
     let program = files::program(top, false)?;
     Ok(Draft {
-        spec,
+        local: super::project::local(top)?,
         files: files::files(top)?,
-        work: work(top, &program)?,
+        work: work(top, &program, spec.project.repeat)?,
+        spec,
         program,
     })
 }
 
-fn work(top: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
+fn work(top: &Cursor<'_>, own: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {
     match (top.get("array"), top.get("tasks"), top.get("map")) {
-        (None, None, None) => Ok(WorkDraft::Array { count: 1 }),
+(None, None, None) => Ok(WorkDraft::Array { count: repeat.max(1) }),
+_ if repeat > 0 => Err(top.need("repeat")?.error("it repeats one command; for several inputs with seeds each, write a sweep with them in its `space`")),
         (Some(c), None, None) => Ok(WorkDraft::Array {
             count: c.count(1, JobSpec::TASKS_MAX)?,
         }),

@@ -18,6 +18,11 @@ const FIELDS: &[&str] = &[
     "env",
     "timeout",
     "labels",
+    "volumes",
+    "network",
+    "publish",
+    "secrets",
+    "devices",
 ];
 
 /// How long a sandbox of a request lives that does not say: one hour. One of a file lives until it is removed.
@@ -46,6 +51,10 @@ pub(super) fn sandbox(
             Some(c) if c.is_null() => None,
             Some(c) => Some(c.duration()?).filter(|t| t.0 > 0),
         },
+        attached: prism_types::Detached(super::attachments::attachments(
+            top,
+            crate::IsolationSpec::Sandbox,
+        )?),
         labels: common::labels(top)?,
     })
 }

@@ -38,6 +38,16 @@ const FIELDS: &[&str] = &[
     "grace",
     "file_times",
     "volumes",
+    "network",
+    "publish",
+    "secrets",
+    "devices",
+    "project",
+    "python",
+    "environments",
+    "trees",
+    "outputs",
+    "repeat",
     "concurrency",
     "priority",
     "max_failures",
@@ -90,11 +100,13 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
             objective,
             early_stop,
             aggregate: None,
+            repeat: prism_types::Detached(spec.project.repeat),
         },
         at: top.spot(),
     };
     can_learn(top, &draft, &mut spec)?;
-    let points = u64::from(draft.work.point_count());
+    can_repeat(top, &draft.work)?;
+    let points = u64::from(draft.work.point_count()) * u64::from(draft.work.seeds());
     let beams = points * draft.runners.len().max(1) as u64;
     if beams >= u64::from(JobSpec::TASKS_MAX) {
         let most = JobSpec::TASKS_MAX;
@@ -104,6 +116,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
         )));
     }
     Ok(Draft {
+        local: super::project::local(top)?,
         spec,
         files: files::files(top)?,
         work: WorkDraft::Sweep(Box::new(draft)),
@@ -170,12 +183,23 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
 fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
     let text = c.text("one of `volumes`, as beams see it", limits::PATH_MAX)?;
     let place = volumes::place(text).map_err(|why| c.error(why))?;
-    match spec.volumes.iter().any(|v| v.at == place && !v.read_only) {
+    match spec.writable_volumes().any(|at| at == place) {
         true => Ok(place),
         false => Err(c.error(format!(
             "{} is none of `volumes` that beams can write in, and what they write elsewhere goes with them: add it there",
             quoted(text)
         ))),
+    }
+}
+
+/// What `repeat` needs of the rest of the file.
+fn can_repeat(top: &Cursor<'_>, work: &SweepWork) -> Result<(), SpecError> {
+    match top.get("repeat") {
+        Some(c) if work.own_parameters().iter().any(|name| name == crate::SEED) => Err(c.error("it gives each beam a `seed`, and the space has one too: leave out one of them")),
+        Some(c) if work.learns() || work.early_stop.is_some() => Err(c.error(
+            "a search that learns and a rule in `early_stop` judge single beams: search first, then repeat the best points in a `list`",
+        )),
+        _ => Ok(()),
     }
 }
 

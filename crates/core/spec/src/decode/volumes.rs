@@ -4,10 +4,10 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::expand::TASK_DIR;
 use crate::job::VolumeSpec;
-use crate::limits;
+use crate::{NamedVolume, limits};
 
 const TABLE: &str =
-    "a path such as data, PATH:AT or PATH:AT:ro, or a table of path, at and read_only";
+    "a path such as data, PATH:AT or PATH:AT:ro, or a table of path or name, at and read_only";
 
 /// Where prism itself puts something, or the machine's programs are.
 const TAKEN: &[&str] = &["/dev", "/proc", "/run/prism", "/run/shm", "/sys", "/usr"];
@@ -18,9 +18,10 @@ const OF_PEOPLE: &[&str] = &["/usr/src/", "/usr/local/"];
 /// Settings and secrets are shown one by one: tasks have accounts and shared memory of their own there.
 const ONLY_IN_PARTS: &[&str] = &["/etc", "/run", "/var/run"];
 
-pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
+/// Those by path, and those by name.
+pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVolume>), SpecError> {
     let Some(list) = top.get("volumes") else {
-        return Ok(Vec::new());
+        return Ok(Default::default());
     };
     let mut out: Vec<VolumeSpec> = Vec::new();
     let mut names = Vec::new();
@@ -51,7 +52,37 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<Vec<VolumeSpec>, SpecError> {
             return Err(item.error(message));
         }
     }
-    Ok(out)
+    let (mut by_path, mut by_name) = (Vec::new(), Vec::new());
+    for (item, volume) in list
+        .items("a list of folders", limits::VOLUMES_MAX)?
+        .zip(out)
+    {
+        match item.get("name") {
+            Some(_) => by_name.push(named(&item, volume.at)?),
+            None => by_path.push(volume),
+        }
+    }
+    Ok((by_path, by_name))
+}
+
+fn named(c: &Cursor<'_>, at: String) -> Result<NamedVolume, SpecError> {
+    let size: Option<prism_types::Bytes> = c
+        .get("size")
+        .map(|c| c.parse("a size such as 10Gi"))
+        .transpose()?;
+    if size.is_some_and(|size| size.0 < 1 << 20) {
+        return Err(c
+            .need("size")?
+            .error("expected at least 1Mi; a number without a unit is bytes"));
+    }
+    Ok(NamedVolume {
+        name: c.need("name")?.name()?,
+        at,
+        read_only: c.get("read_only").map(|c| c.truth()).transpose()?,
+        size,
+        keep: c.get("keep").map_or(Ok(false), |c| c.truth())?,
+        managed: None,
+    })
 }
 
 /// The place of its relative path, of one that is seen by its name.
@@ -64,6 +95,7 @@ fn own_place(volume: &VolumeSpec) -> Option<String> {
 }
 
 fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {
+    let is_named = c.get("name").is_some();
     let (path, at, read_only) = if let Some(text) = c.as_text() {
         let (text, read_only) = match text.strip_suffix(":ro") {
             Some(rest) => (rest, true),
@@ -74,17 +106,21 @@ fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {
             None => (text, None, read_only),
         }
     } else {
-        c.only(TABLE, &["path", "at", "read_only"])?;
+        let fields: &[&str] = match is_named {
+            true => &["name", "at", "read_only", "size", "keep"],
+            false => &["path", "name", "at", "read_only"],
+        };
+        c.only(TABLE, fields)?;
         let at = c.get("at");
         let at = at.as_ref().map(|at| at.text("a path", limits::PATH_MAX));
         let read_only = c.get("read_only").map(|c| c.truth()).transpose()?;
-        let path = c.need("path")?.text("a path", limits::PATH_MAX)?;
+        let path = c.need(fields[0])?.text("a path", limits::PATH_MAX)?;
         (path, at.transpose()?, read_only.unwrap_or(false))
     };
     if path.is_empty() || path.len() > limits::PATH_MAX || path.contains('\0') {
         return Err(c.error(format!("{} is no path: expected {TABLE}", quoted(path))));
     }
-    if c.request && !path.starts_with('/') {
+    if c.request && !is_named && !path.starts_with('/') {
         return Err(c.error(format!(
             "{} is not absolute: the server does not know your working directory",
             quoted(path)
@@ -141,7 +177,7 @@ pub(super) fn place(at: &str) -> Result<String, String> {
     });
     match taken.filter(|_| !OF_PEOPLE.iter().any(|own| place.starts_with(own))) {
         Some(&"/dev") => Err(format!(
-            "{place} is in /dev, and sandboxes have no devices of the machine; `isolation: none` has them"
+            "{place} is in /dev, and sandboxes have no devices of the machine but `resources: {{gpu}}` and the `devices` that a node offers; `isolation: none` has them"
         )),
         Some(taken) => Err(format!(
             "{place} is in {taken}, where tasks have something else"

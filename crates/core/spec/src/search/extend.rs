@@ -69,40 +69,7 @@ impl JobSpec {
     /// Why the results that it has are none of that file.
     pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, String> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
-        let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
-        let names = |work: &SweepWork| {
-            work.runners
-                .iter()
-                .map(|r| r.name.clone())
-                .collect::<Vec<_>>()
-        };
-        let same = [
-            (
-                "list of runners, which cannot change",
-                names(old) == names(new),
-            ),
-            ("script or command", old.runners == new.runners),
-            ("files", are_same(&self.files, &file.files)),
-            ("env", self.env == file.env),
-            ("task", self.task == file.task),
-            ("image", self.image == file.image),
-            ("isolation", self.isolation == file.isolation),
-            ("volumes", are_same(&self.volumes, &file.volumes)),
-            ("checkpoints", self.checkpoints == file.checkpoints),
-            ("after", are_same(&self.after, &file.after)),
-            ("objective", old.objective == new.objective),
-            (
-                "early_stop",
-                old.early_stop == new.early_stop && time(self) == time(file),
-            ),
-            (
-                "aggregate, which can be changed but not taken out (`aggregate: \"true\"` does nothing)",
-                old.aggregate.is_none() || new.aggregate.is_some(),
-            ),
-        ];
-        if let Some((what, _)) = same.iter().find(|(_, same)| !same) {
-            return Err(format!("the file differs from the sweep in its {what}"));
-        }
+        self.same_work(file)?;
         let mut plan = plan_of(new);
         if old.learns() || new.learns() {
             goes_on(old, new, keep)?;
@@ -123,6 +90,59 @@ impl JobSpec {
             plan.points = listing.points;
         }
         self.revised(file, plan)
+    }
+
+    /// Refuses a file whose results could not stand beside those of the sweep.
+    fn same_work(&self, file: &Self) -> Result<(), String> {
+        let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
+        let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
+        let names = |work: &SweepWork| {
+            work.runners
+                .iter()
+                .map(|r| r.name.clone())
+                .collect::<Vec<_>>()
+        };
+        let same = [
+            (
+                "list of runners, which cannot change",
+                names(old) == names(new),
+            ),
+            ("script or command", old.runners == new.runners),
+            ("files", are_same(&self.files, &file.files)),
+            ("env", self.env == file.env),
+            ("task", self.task == file.task),
+            ("image", self.image.is_written_as(&file.image)),
+            (
+                "project or environment",
+                self.project.versions() == file.project.versions(),
+            ),
+            (
+                "outputs",
+                self.project.outputs.paths == file.project.outputs.paths,
+            ),
+            ("repeat", old.repeat == new.repeat),
+            (
+                "network, secrets, devices or named volumes",
+                self.attached.as_written() == file.attached.as_written(),
+            ),
+            ("isolation", self.isolation == file.isolation),
+            ("volumes", are_same(&self.volumes, &file.volumes)),
+            ("checkpoints", self.checkpoints == file.checkpoints),
+            ("after", are_same(&self.after, &file.after)),
+            ("objective", old.objective == new.objective),
+            (
+                "early_stop",
+                old.early_stop == new.early_stop && time(self) == time(file),
+            ),
+            (
+                "aggregate, which can be changed but not taken out (`aggregate: \"true\"` does nothing)",
+                old.aggregate.is_none() || new.aggregate.is_some(),
+            ),
+        ];
+        if let Some((what, _)) = same.iter().find(|(_, same)| !same) {
+            return Err(format!("the file differs from the sweep in its {what}"));
+        }
+        Ok(())
     }
 
     /// A Bayesian search that asks for no more points than were `chosen`, with those outside of its space not counted.
@@ -156,8 +176,12 @@ impl JobSpec {
         let identity = |point: &str| identity_with(point, &reals);
         let own: BTreeSet<String> = own.iter().map(|point| identity(point)).collect();
         let has = |index: &u32| {
-            work.row(*index, None)
-                .is_some_and(|row| work.learns() || own.contains(&identity(&row.point)))
+            work.beam(*index).is_some_and(|(point, _)| {
+                work.learns()
+                    || work
+                        .point_text(point)
+                        .is_some_and(|point| own.contains(&identity(&point)))
+            })
         };
         (0..self.task_count()).filter(has).collect()
     }
@@ -189,7 +213,7 @@ impl JobSpec {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         plan.revision = self.revision() + 1;
         plan.aggregate_at = old.aggregate_index();
-        let mut parameters = old.parameters();
+        let mut parameters = old.own_parameters();
         plan.parameters.retain(|name| !parameters.contains(name));
         parameters.append(&mut plan.parameters);
         plan.parameters = parameters;
@@ -205,6 +229,9 @@ impl JobSpec {
             namespace: self.namespace.clone(),
             group: self.group.clone(),
             labels,
+            image: self.image.clone(),
+            attached: self.attached.clone(),
+            project: self.project.clone(),
             ..file.clone()
         })
     }
@@ -227,7 +254,7 @@ fn plan_of(work: &SweepWork) -> Plan {
     Plan {
         method,
         seed,
-        parameters: work.parameters(),
+        parameters: work.own_parameters(),
         ..Plan::default()
     }
 }

@@ -149,7 +149,9 @@ pub(super) fn put_sandbox(
 ) -> Result<(), String> {
     let (id, spec) = (sandbox.id, &sandbox.spec);
     let node = open_node(d, node_id).ok_or("is away, cordoned or drained")?;
-    if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox) {
+    if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox)
+        .or_else(|| crate::lacks_attached(&node.record, &spec.attached))
+    {
         return Err(why);
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);

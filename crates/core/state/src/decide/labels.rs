@@ -37,6 +37,12 @@ pub(super) fn change(
             "a label is KEY=VALUE, each of at most {TEXT_MAX} bytes and without a comma"
         ));
     }
+    if let Some(key) = set
+        .keys()
+        .find(|key| key.starts_with(prism_types::offer::PREFIX))
+    {
+        return invalid(format!("{key} is set by the node itself"));
+    }
     for key in remove {
         let (was_given, had) = (member.labels.remove(key), node.labels.remove(key));
         if was_given.is_none() && had.is_some() {

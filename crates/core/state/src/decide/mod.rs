@@ -29,6 +29,7 @@ mod remove;
 mod restore;
 mod rotation;
 mod sandbox;
+mod secret;
 mod settle;
 mod single;
 mod some_tasks;
@@ -136,6 +137,8 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::Returned { node, tasks } => Ok(task::returned(d, *node, tasks, Returned)),
         Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
+        Command::SetSecret(new) => secret::set(d, new),
+        Command::RemoveSecret(namespace, name) => secret::remove(d, namespace, name),
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),

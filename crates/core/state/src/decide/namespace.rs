@@ -156,6 +156,7 @@ fn remove_jobs(d: &mut Draft<'_>, name: &Name) -> usize {
 
 pub(super) fn empty(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
+    has_no_volumes(d, name)?;
     remove_jobs(d, name);
     Ok(Reply::Ok)
 }
@@ -163,6 +164,7 @@ pub(super) fn empty(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> 
 /// What it has kept goes with it, so that one of the same name begins with nothing. Its events stay, for those who see all.
 pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
+    has_no_volumes(d, name)?;
     if let left @ 1.. = remove_jobs(d, name) {
         let why = format!("namespace {name} has {left} more jobs than can be removed at once");
         return Err(Rejection::retryable(Reason::Overloaded, why));
@@ -170,6 +172,9 @@ pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection>
     let state = d.state;
     let sandboxes = state.sandboxes().filter(|s| s.spec.namespace == *name);
     sandboxes.for_each(|s| super::sandbox::forget(d, s));
+    let secrets = state.secrets().filter(|secret| secret.namespace == *name);
+    d.changes
+        .extend(secrets.map(|secret| Change::SecretRemoved(name.clone(), secret.name.clone())));
     let expired = state.tokens().filter(|t| is_named_by(t, name));
     d.changes
         .extend(expired.map(|t| Change::TokenRemoved(t.id)));
@@ -219,4 +224,23 @@ pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> 
         ..why
     })?;
     Ok(())
+}
+
+/// A later namespace of its name would have their files.
+fn has_no_volumes(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
+    let prefix = prism_types::offer::managed(&format!("{name}."));
+    let mut labels = d.state.nodes().flat_map(|node| node.record().labels.keys());
+    match labels.find_map(|label| {
+        label
+            .strip_prefix(&prefix)
+            .filter(|volume| !volume.contains('.'))
+    }) {
+        Some(volume) => Err(Rejection::new(
+            Reason::Conflict,
+            format!(
+                "namespace {name} keeps the volume {volume}: prismctl volume rm {volume} --namespace {name}"
+            ),
+        )),
+        None => Ok(()),
+    }
 }

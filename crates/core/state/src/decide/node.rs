@@ -70,7 +70,8 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
         }
     };
     let was_healthy = old.is_some_and(|n| n.record.state == NodeState::Healthy);
-    let capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
+    let mut capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
+    capacity.gpu = prism_types::offer::gpus(&labels);
     let record = NodeRecord {
         id: r.id,
         no,

@@ -63,6 +63,14 @@ fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
         if sweep.has_stages() {
             diverged::keep(job, record);
         }
+        if sweep.seeds() > 1 {
+            diverged::keep(job, record);
+            job.beam_mut(index).rungs = vec![value];
+            if let Some(best) = of_all_seeds(job, sweep, objective, index) {
+                note_best(job, objective, best);
+            }
+            return;
+        }
         let result = Arc::clone(result);
         return note_best(
             job,
@@ -81,6 +89,33 @@ fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
         job.record_mut().message.clone_from(&message);
         d.event("sweep.no_metric", Subject::Job(id), None, message);
     }
+}
+
+/// The best seed of a beam's point with the mean of all as its value, once each has one: a point must not win by the seeds that went well.
+fn of_all_seeds(
+    job: &JobDraft<'_>,
+    sweep: &SweepWork,
+    objective: &Objective,
+    index: u32,
+) -> Option<Best> {
+    let seeds = sweep.repetitions(index);
+    let values: Vec<f64> = seeds
+        .clone()
+        .map(|index| job.beam(index)?.rungs.first().copied())
+        .collect::<Option<_>>()?;
+    let (index, own) = seeds
+        .zip(&values)
+        .min_by(|a, b| compare(objective.direction, *a.1, *b.1))?;
+    let line = Some(job.beam(index)?.line.clone()).filter(|line| !line.is_empty());
+    Some(Best {
+        index,
+        value: prism_spec::mean_and_spread(&values).0,
+        result: line.unwrap_or_else(|| {
+            serde_json::json!({ &objective.metric: own })
+                .to_string()
+                .into()
+        }),
+    })
 }
 
 /// What is to be said of a beam that has completed without a value, if that is news.

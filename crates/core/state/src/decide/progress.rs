@@ -75,7 +75,7 @@ fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
 
 /// Whether an attempt can leave anything for the next.
 fn can_save(spec: &JobSpec) -> bool {
-    spec.isolation == IsolationSpec::None || spec.volumes.iter().any(|v| !v.read_only)
+    spec.isolation == IsolationSpec::None || spec.writable_volumes().next().is_some()
 }
 
 /// Moves a beam onto the rungs that its last metric reaches; true if the rule now gives it up.

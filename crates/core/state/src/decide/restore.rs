@@ -30,6 +30,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "results/",
     "retention",
     "sandboxes/",
+    "secrets/",
     "specs/",
     "sweeps/",
     "tasks/",
@@ -265,6 +266,7 @@ impl Work {
             .iter()
             .map(|(id, by)| Change::Owner(*id, by.clone()));
         self.take(all.chain(denied).chain(owners).collect());
+        self.take(own.secrets().cloned().map(Change::Secret).collect());
         self.take(self.state.stray_owners().collect());
         let of_backup = self
             .state

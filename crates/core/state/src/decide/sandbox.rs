@@ -29,6 +29,7 @@ pub(super) fn create(
         let message = format!("there is a sandbox {id} already");
         return Err(Rejection::new(Reason::Conflict, message));
     }
+    super::token::may_attach(d, &spec.attached)?;
     admit(d, spec)?;
     if d.state.sandboxes.len() >= SANDBOXES_MAX {
         return Err(Rejection::retryable(

@@ -66,8 +66,37 @@ pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
     let what = match spec.isolation {
         IsolationSpec::None => "`isolation: none`",
         IsolationSpec::Sandbox if !spec.volumes.is_empty() => "`volumes`",
-        IsolationSpec::Sandbox => return Ok(()),
+        IsolationSpec::Sandbox => return may_attach(d, &spec.attached),
     };
+    needs_plain(
+        d,
+        &format!("a job with {what} has the rights of the node's own account"),
+    )
+}
+
+/// The same for what any kind of work gets.
+pub(super) fn may_attach(
+    d: &Draft<'_>,
+    attached: &prism_spec::Attachments,
+) -> Result<(), Rejection> {
+    if !attached.paths.is_empty() {
+        needs_plain(
+            d,
+            "a volume by its `path` has the rights of the node's own account",
+        )
+    } else if let Some(rule) = attached.network.iter().find(|rule| rule.opens_private()) {
+        needs_plain(
+            d,
+            &format!("network: {rule} is a way into the node's own network"),
+        )
+    } else if !attached.publish.is_empty() {
+        needs_plain(d, "`publish` takes a port of the node itself")
+    } else {
+        Ok(())
+    }
+}
+
+fn needs_plain(d: &Draft<'_>, why: &str) -> Result<(), Rejection> {
     let Some(actor) = &d.actor else { return Ok(()) };
     if d.state
         .token(actor.token)
@@ -78,7 +107,7 @@ pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
     Err(Rejection::new(
         Reason::Forbidden,
         format!(
-            "a job with {what} has the rights of the node's own account, which no role gives: the token {:?} would have to be made with `prismctl token create --allow-plain`",
+            "{why}, which no role gives: the token {:?} would have to be made with `prismctl token create --allow-plain`",
             actor.name
         ),
     ))

@@ -4,6 +4,7 @@
 //! Runs in children of the supervisor only, which have one thread: forked ones, or such as work in a maker's memory
 //! ([`crate::maker`]) until they become a program of their own.
 
+mod devices;
 mod harden;
 mod network;
 pub mod own_directory;
@@ -268,7 +269,7 @@ fn move_in(
     files: &[InlineFile],
 ) -> Step<Each> {
     root::change()?;
-    let has_volumes = launch.volumes().next().is_some();
+    let has_volumes = launch.volumes().next().is_some() || launch.devices().next().is_some();
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
@@ -311,7 +312,7 @@ pub fn is_silent(launch: &Launch) -> bool {
 /// Makes and enters everything that separates it but the users; its root is only built.
 fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<()> {
     let sources = root::open(ctx, place, launch)?;
-    network::enter(ctx, place)?;
+    network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS).step("join the template")?;
     process::unshare(ctx.proof, UNSHARED).step("make namespaces")?;

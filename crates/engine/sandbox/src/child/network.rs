@@ -1,4 +1,4 @@
-//! The network namespace of a sandbox: its slot's, unless connections of an earlier run still hold their ports there, as they do for a minute.
+//! The network namespace of a sandbox: its slot's, unless it has a relay, or connections of an earlier run still hold their ports there, as they do for a minute.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,13 +26,15 @@ impl Sockets {
 }
 
 /// Enters it, while the host's `/proc` is still seen.
-pub fn enter(ctx: &Context<'_>, place: &Place<'_>) -> Step<()> {
+pub fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &prism_runtime::Launch) -> Step<()> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network")?;
-    if Sockets::here().is_ok_and(|sockets| sockets.linger()) {
+    if launch.network().is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
         process::unshare(ctx.proof, libc::CLONE_NEWNET).step("make namespaces")?;
         mounts::loopback_up().step("bring the loopback up")?;
         let _read_only = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
     }
-    Ok(())
+    launch.network().map_or(Ok(()), |dir| {
+        crate::relay::join(dir, &launch.id).step("network")
+    })
 }

@@ -111,12 +111,17 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
     }
 }
 
-/// Copies what is in a directory that this node has written itself: files and directories.
+/// Copies what is in a directory that this node has written itself: files, links and directories.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
+        if target.is_symlink() {
+            fs::remove_file(&target)?;
+        }
+        if entry.file_type()?.is_symlink() {
+            std::os::unix::fs::symlink(fs::read_link(entry.path())?, &target)?;
+        } else if entry.file_type()?.is_dir() {
             fs::create_dir_all(&target)?;
             copy(&entry.path(), &target)?;
         } else {

@@ -13,7 +13,7 @@ use prism_runtime::{Image, Launch, Scratch};
 use prism_sys::mounts::Tree;
 use prism_sys::{creds, mounts};
 
-use super::{Context, Named, Place, Step, volumes};
+use super::{Context, Named, Place, Step, devices, volumes};
 use crate::owners::{self, Owners};
 use crate::template::MAX_LAYERS;
 
@@ -32,6 +32,7 @@ const NO_POWERS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
 pub struct Sources {
     layers: Vec<Tree>,
     scratch: Option<Tree>,
+    devices: devices::Devices,
     volumes: Vec<volumes::Source>,
 }
 
@@ -61,6 +62,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
     Ok(Sources {
         layers: layers.collect::<Step<_>>()?,
         scratch,
+        devices: devices::open(launch)?,
         volumes: volumes::open(ctx, place, launch)?,
     })
 }
@@ -86,6 +88,7 @@ fn detach(ctx: &Context<'_>, from: &Path, read_only: bool, place: &Place<'_>) ->
 
 /// Builds the root, in a new copy of the template's mount namespace.
 pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
+    sources.devices.add().step("show its devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
     creds::act_on_files_as(place.base, place.base).step("act as root inside")?;
     scratch(place, launch, sources)?;
@@ -100,6 +103,11 @@ pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &So
         let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
         tree.restrict(true, None)
             .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
+            .step("mount /sys")?;
+    }
+    if let Some(sys) = &sources.devices.sys {
+        real_directory("sys")?;
+        sys.attach(&Path::new(MERGED).join("sys"))
             .step("mount /sys")?;
     }
     proc_dir(ctx)?;

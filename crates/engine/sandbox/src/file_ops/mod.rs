@@ -94,6 +94,10 @@ pub enum FileOp<'a> {
         /// What to call it.
         name: Option<String>,
     },
+    /// Removes an image from the store in a directory.
+    RemoveImage(PathBuf, String),
+    /// Makes all in a directory that nobody writes to any more the account's own, and readable.
+    Reclaim(PathBuf),
 }
 
 /// What came of it.
@@ -158,16 +162,7 @@ impl FileOp<'_> {
                 let removed = open(root)?.remove(OsStr::new(path), true);
                 removed.map(|()| Done::Yes).map_err(file_error)
             }
-            Self::Snapshot { scratch, archive } => {
-                let upper = scratch.join("upper");
-                let base = knows_users().then(|| owners::base_of_dir(&upper).unwrap_or(0));
-                let saved = snapshot::snapshot(&upper, archive, base, Limits::SNAPSHOT);
-                let saved = saved.map_err(snapshot_error)?;
-                Ok(Done::Saved(Saved {
-                    bytes: saved.bytes,
-                    entries: saved.files,
-                }))
-            }
+            Self::Snapshot { scratch, archive } => save(scratch, archive),
             Self::Restore { archive, scratch } => {
                 std::fs::create_dir_all(scratch).map_err(|e| unavailable("make", scratch, &e))?;
                 // A launch gives them to the sandbox.
@@ -183,6 +178,8 @@ impl FileOp<'_> {
             Self::Discard(dir) => discard(dir)
                 .map(|()| Done::Yes)
                 .map_err(|e| not_removed(dir, &e)),
+            Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
+            Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
             Self::LoadImage { store, from, name } => ImageStore::open(store)
                 .and_then(|store| store.load(from, name.as_deref()))
                 .map(|image| Done::Name(image.name.to_string()))
@@ -224,6 +221,47 @@ fn list(root: &Path, path: &str) -> Result<Done, RuntimeError> {
     Ok(Done::Entries(
         listing.entries.into_iter().map(entry).collect(),
     ))
+}
+
+fn save(scratch: &Path, archive: &Path) -> Result<Done, RuntimeError> {
+    let upper = scratch.join("upper");
+    let base = knows_users().then(|| owners::base_of_dir(&upper).unwrap_or(0));
+    let saved = snapshot::snapshot(&upper, archive, base, Limits::SNAPSHOT);
+    let saved = saved.map_err(snapshot_error)?;
+    Ok(Done::Saved(Saved {
+        bytes: saved.bytes,
+        entries: saved.files,
+    }))
+}
+
+fn remove_image(store: &Path, name: &str) -> Result<Done, ImageError> {
+    let store = ImageStore::open(store)?;
+    store.remove(name)?;
+    store
+        .collect_garbage(&store.replaced_layers()?)
+        .map(|_| Done::Yes)
+}
+
+fn reclaim(top: &Path) -> io::Result<Done> {
+    use std::os::unix::fs::PermissionsExt;
+    let mut left = vec![top.to_owned()];
+    while let Some(path) = left.pop() {
+        let meta = path.symlink_metadata()?;
+        if meta.is_dir() || meta.is_file() {
+            std::os::unix::fs::lchown(&path, Some(rustix::process::geteuid().as_raw()), None)?;
+            let mode =
+                meta.permissions().mode() & 0o777 | if meta.is_dir() { 0o700 } else { 0o400 };
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode))?;
+        }
+        if meta.is_dir() {
+            left.extend(
+                std::fs::read_dir(&path)?
+                    .flatten()
+                    .map(|entry| entry.path()),
+            );
+        }
+    }
+    Ok(Done::Yes)
 }
 
 fn discard(dir: &Path) -> io::Result<()> {

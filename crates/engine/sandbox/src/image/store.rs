@@ -232,6 +232,25 @@ impl ImageStore {
         Ok(removed)
     }
 
+    /// The layers of images whose names others have taken; sandboxes and snapshots may lie on them.
+    ///
+    /// # Errors
+    /// When a record cannot be read.
+    pub fn replaced_layers(&self) -> Result<Vec<PathBuf>, ImageError> {
+        let (dir, mut layers) = (self.dir.join("replaced"), Vec::new());
+        for entry in if dir.exists() {
+            entries(&dir)?
+        } else {
+            Vec::new()
+        } {
+            let diffs = read_record(&dir.join(entry))?
+                .into_iter()
+                .flat_map(|record| record.layers);
+            layers.extend(diffs.map(|diff| layer::directory(&self.dir, &diff)));
+        }
+        Ok(layers)
+    }
+
     fn image(&self, name: ImageName, record: Record) -> Result<LoadedImage, ImageError> {
         let layers: Vec<PathBuf> = record
             .layers

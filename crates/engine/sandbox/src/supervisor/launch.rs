@@ -248,6 +248,9 @@ impl Supervisor {
         let keep = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, keep)?;
         self.leave_files(&stdio)?;
+        if let Some(dir) = launch.network().filter(|_| sandboxed) {
+            crate::relay::start(dir, &launch.id)?;
+        }
         let mut apart = None;
         let side = if let Some(sandbox) = reusable {
             Fork::Parent(sandbox.order(index, launch, &stdio)?)

@@ -24,7 +24,10 @@ use crate::{answer, jobs, stream};
 
 fn best(job: &Job) -> Option<BestBeam> {
     let best = job.best()?;
+    let value = |index| job.sweep()?.beam(index)?.rungs.first().copied();
+    let repeated = job.spec().sweep().filter(|work| work.seeds() > 1);
     Some(BestBeam {
+        seeds: repeated.and_then(|work| work.repetitions(best.index).map(value).collect()),
         index: best.index,
         point: serde_json::from_str(&best.point).ok()?,
         runner: best.runner,
@@ -99,6 +102,7 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         paused: record.paused,
         objective: objective(job),
         parameters: work.parameters(),
+        repeat: Some(work.seeds()).filter(|seeds| *seeds > 1),
         runners: work.runners.iter().map(|r| r.name.clone()).collect(),
         completed: Vec::new(),
         pending: Vec::new(),

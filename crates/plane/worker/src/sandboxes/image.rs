@@ -8,19 +8,23 @@ use crate::session::Shared;
 /// The spec of a new sandbox, with the very image that it begins on: that of its snapshot, unless it asks for another.
 pub(crate) fn pinned(shared: &Shared, spec: &SandboxSpec) -> Result<SandboxSpec, RuntimeError> {
     let mut spec = spec.clone();
-    let of_snapshot = spec
-        .snapshot
-        .as_ref()
-        .and_then(|id| crate::service::snapshot_image(&shared.config.data_dir, id));
-    if let ImageRef::Named(name) = &spec.image {
-        let found = shared.files.image(match &of_snapshot {
-            Some(image @ ImageRef::Named(exact)) if unpinned(image) == spec.image => exact,
-            _ => name,
-        })?;
+    if let ImageRef::Named(name) = &exact(shared, &spec) {
+        let found = shared.files.image(name)?;
         let name = name.split('@').next().unwrap_or(name);
         spec.image = ImageRef::Named(format!("{name}@{}", found.digest));
     }
     Ok(spec)
+}
+
+/// That image by its name.
+pub(crate) fn exact(shared: &Shared, spec: &SandboxSpec) -> ImageRef {
+    let of_snapshot = spec
+        .snapshot
+        .as_ref()
+        .and_then(|id| crate::service::snapshot_image(&shared.config.data_dir, id));
+    of_snapshot
+        .filter(|image| unpinned(image) == unpinned(&spec.image))
+        .unwrap_or_else(|| spec.image.clone())
 }
 
 /// As people and the control plane name it.

@@ -12,9 +12,10 @@ use tokio::time::Instant;
 
 use super::followers::Followers;
 use super::{Service, disk_error, not_found};
+use crate::launch;
 use crate::lease::boot_now;
+use crate::redact::Redactor;
 use crate::sandboxes::ExecRecord;
-use crate::{launch, logs};
 
 /// First and longest pause between two looks for new output; the end of a command interrupts it.
 const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -148,8 +149,19 @@ impl Service {
             }
             let keep = self.shared.config.log_bytes;
             let followers = (wait.is_some() && over.is_none()).then(|| self.followers.clone());
+            let (shared, job) = (
+                self.shared.clone(),
+                match (of, over) {
+                    (LogOf::Task(task), None) => Some(task.job),
+                    _ => None,
+                },
+            );
             let read = move || {
+                let redactor = job
+                    .map(|job| Redactor::of(&shared.config, job))
+                    .unwrap_or_default();
                 read_at(
+                    &redactor,
                     &dir,
                     stream,
                     (offset, max),
@@ -192,6 +204,7 @@ impl Service {
 
 /// Reads a piece of a stream whose length is `over` by now; for a reader that follows, with what it still wants kept for it.
 fn read_at(
+    redactor: &Redactor,
     dir: &Path,
     stream: Stream,
     (offset, max): (u64, usize),
@@ -212,7 +225,7 @@ fn read_at(
         }
     };
     moves(offset)?;
-    let mut chunk = logs::read(dir, stream, offset, max)?;
+    let mut chunk = redactor.read(dir, stream, offset, max)?;
     let next = chunk.offset + chunk.data.len() as u64;
     if next > offset {
         moves(next)?;

@@ -20,7 +20,12 @@ impl Worker {
 
     fn on_batch(&mut self, batch: Vec<RunEvent>) {
         let mut returned = Vec::new();
-        for event in batch {
+        for mut event in batch {
+            match &mut event {
+                RunEvent::Exited { id, report } => self.detach(id, report),
+                RunEvent::Returned { id } => self.shared.gpus.release(id),
+                _ => {}
+            }
             match event {
                 RunEvent::Started { id, at, .. } => match id.as_task() {
                     Some(task) => {
@@ -95,6 +100,7 @@ impl Worker {
         for task in tasks {
             if !known.contains(&RunId::task(task)) && self.queue.over(task) {
                 let spec = self.jobs.get(&task.job).cloned();
+                self.shared.gpus.release(&RunId::task(task));
                 self.reports.task_over(task, lost(), spec);
             }
         }

@@ -135,18 +135,23 @@ impl Worker {
         };
         facts.isolation |= config.plain_instead == crate::PlainInstead::All;
         facts.images = self.shared.files.images().unwrap_or_default();
+        facts
+            .images
+            .extend(crate::staging::images::pulled(&self.shared));
         self.granted = *config.granted.borrow();
         facts.cpus = self.limits.cpus;
         let own = || prism_types::Resources {
             cpu: self.limits.cpu,
             ..facts::capacity(&config.data_dir)
         };
-        let capacity = self.granted.or(config.capacity).unwrap_or_else(own);
+        let mut capacity = self.granted.or(config.capacity).unwrap_or_else(own);
+        // They are among its labels, which a server of any version reads.
+        capacity.gpu = prism_types::MilliGpu::NONE;
         self.offered_disk = capacity.disk.0;
         Hello {
             node: config.node,
             name: config.name.clone(),
-            labels: config.labels.clone(),
+            labels: crate::offers::labels(&self.shared),
             capacity,
             facts,
             tasks,

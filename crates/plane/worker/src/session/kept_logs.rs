@@ -94,14 +94,21 @@ impl Worker {
             logs.counting = Some(tokio::task::spawn_blocking(move || {
                 let began = Instant::now();
                 count_and_trim(&shared, &mut sizes, owners.as_deref());
-                (sizes, began.elapsed())
+                let took = began.elapsed();
+                crate::staging::store(&shared.config).sweep();
+                crate::outputs::send_unsent(&shared.config);
+                (sizes, took)
             }));
         }
     }
 
     fn ask_about_logs(&mut self) {
         let logs = &mut self.logs;
-        let there: BTreeSet<Id> = logs.sizes.ids().collect();
+        let there: BTreeSet<Id> = logs
+            .sizes
+            .ids()
+            .chain(crate::staging::owners(&self.shared.config))
+            .collect();
         let jobs = &self.jobs;
         let is_wanted = |id: &Id| there.contains(id) || jobs.contains_key(&prism_types::JobId(*id));
         Arc::make_mut(&mut logs.owners).retain(|id, _| is_wanted(id));
@@ -139,6 +146,7 @@ impl Worker {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // What stays has no owner now, so the next count asks about it again.
                 let _stays = std::fs::remove_dir_all(dir);
+                crate::staging::forget(&shared, id);
             }
         });
     }

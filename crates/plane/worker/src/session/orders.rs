@@ -57,6 +57,7 @@ impl Worker {
                 ToWorker::SandboxStart(more) => sandboxes.extend(more),
                 ToWorker::SandboxStop(ids) => removed.extend(ids),
                 ToWorker::SandboxHalt(ids) => halted.extend(ids),
+                ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
                 ToWorker::SandboxesKept(kept) => self.on_kept(&kept),
             }
@@ -144,6 +145,9 @@ impl Worker {
             self.unwritten.insert(job, e);
         }
         self.logs.note(job.0, spec.namespace.clone());
+        if spec.needs_staging() {
+            self.staging.want(job);
+        }
         let single = spec.single_instance;
         self.jobs.insert(job, spec);
         if single {
@@ -177,7 +181,14 @@ impl Worker {
         if self.queue.holds(job) {
             return;
         }
-        self.jobs.remove(&job);
+        if self
+            .jobs
+            .remove(&job)
+            .is_none_or(|spec| spec.needs_staging())
+        {
+            self.staging.forget(job);
+            crate::staging::release(&self.shared.config, job);
+        }
         self.unwritten.remove(&job);
         let data_dir = self.shared.config.data_dir.clone();
         tokio::task::spawn_blocking(move || inputs::remove(&data_dir, job));
@@ -258,15 +269,25 @@ impl Worker {
             return;
         }
         let lease = self.lease.at(boot_now());
+        self.stage_jobs();
         let jobs = &self.jobs;
+        let lacks_gpu = |spec: &Arc<prism_spec::JobSpec>| {
+            spec.has_gpus() && self.shared.gpus.free_for(spec.resources.gpu).is_none()
+        };
         let may = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);
-            if has_failed || lease.is_none() && is_single(jobs, job) {
-                MayStart::Nothing
-            } else if jobs
-                .get(job)
-                .is_some_and(|job| job.max_failures.is_some() || job.concurrency == Some(1))
+            if has_failed
+                || self.staging.holds_back(job)
+                || jobs.get(job).is_some_and(lacks_gpu)
+                || lease.is_none() && is_single(jobs, job)
             {
+                MayStart::Nothing
+            } else if jobs.get(job).is_some_and(|job| {
+                job.max_failures.is_some()
+                    || job.concurrency == Some(1)
+                    || job.has_gpus()
+                    || job.attached.has_network()
+            }) {
                 // What is given ahead may begin after a failure, or come back and lose its turn.
                 MayStart::FillLanes
             } else {
@@ -274,9 +295,16 @@ impl Worker {
             }
         };
         let starts = self.queue.starts(LAUNCH_BATCH, may);
-        if starts.is_empty() {
-            return;
+        if !starts.is_empty() {
+            self.launch_tasks(starts, lease);
         }
+    }
+
+    fn launch_tasks(
+        &mut self,
+        starts: Vec<(JobId, prism_link::AssignedTask, u32)>,
+        lease: Option<BootMs>,
+    ) {
         let mut batch: Vec<Launch> = Vec::with_capacity(starts.len());
         for (job, task, lanes) in starts {
             let reference = TaskRef {
@@ -286,14 +314,19 @@ impl Worker {
             };
             let unwritten = self.unwritten.get(&job);
             let built = match self.jobs.get(&job).filter(|_| unwritten.is_none()) {
-                Some(spec) => launch::task(
-                    &self.shared.config,
-                    &*self.shared.files,
-                    job,
-                    spec,
-                    &task,
-                    (lanes, lease.filter(|_| spec.single_instance)),
-                ),
+                Some(spec) => self
+                    .staging_failure(job)
+                    .and_then(|()| {
+                        launch::task(
+                            &self.shared.config,
+                            &*self.shared.files,
+                            job,
+                            spec,
+                            &task,
+                            (lanes, lease.filter(|_| spec.single_instance)),
+                        )
+                    })
+                    .and_then(|launch| self.attach(reference, spec, launch)),
                 None => Err(RuntimeError::Invalid(unwritten.map_or_else(
                     || "its job's spec never arrived".to_owned(),
                     |why| format!("its files could not be written on this node: {why}"),
@@ -301,6 +334,10 @@ impl Worker {
             };
             match built {
                 Ok(launch) => batch.push(launch),
+                Err(RuntimeError::Busy(_)) => {
+                    self.queue.returned(reference);
+                    self.give_back(vec![reference]);
+                }
                 Err(e) => self.not_started(reference, &e),
             }
         }
@@ -316,6 +353,7 @@ impl Worker {
         self.queue.over(task);
         self.live().remove(&task);
         let mut report = RunReport::not_started(now(), error.to_string());
+        self.detach(&RunId::task(task), &mut report);
         if matches!(error, RuntimeError::Unavailable(_)) {
             // It may run after all: an attempt is used up, but not one of its own tries.
             report.cause = prism_types::StopCause::Lost;

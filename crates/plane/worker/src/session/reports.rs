@@ -14,6 +14,8 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use crate::metrics::{Wanted, Watcher};
+use crate::redact::Redactor;
+use crate::staging::{secrets, volumes};
 use crate::{PlainInstead, inputs, launch, outcome, replaced};
 
 /// Outcomes in one message.
@@ -228,7 +230,9 @@ impl Reports {
         }
         // A plain process may have a directory of its own.
         let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None;
-        let on_disk = |s: &Arc<JobSpec>| s.resources_of(task.index).disk.0 > 0 || is_plain(s);
+        let on_disk = |s: &Arc<JobSpec>| {
+            s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging()
+        };
         let has_disk = self.shared.config.plain_instead != PlainInstead::None
             || self.shared.config.files_on_disk
             || spec.as_ref().is_none_or(on_disk);
@@ -262,20 +266,14 @@ impl Reports {
             }
             let data_dir = &shared.config.data_dir;
             // Of a task from before this program's start the job may not be known.
-            let wanted = match spec {
+            let wanted = match &spec {
                 Some(spec) => spec.sweep().map(Wanted::of),
                 None => inputs::wanted(data_dir, task.job),
             };
             let wanted = wanted.filter(|w| w.aggregate != Some(task.index));
             let logs = launch::task_logs(data_dir, task);
-            let scratch = has_disk.then(|| launch::scratch(data_dir, &RunId::task(task)));
-            if let Some(scratch) = &scratch {
-                replaced::keep(scratch, &mut report);
-                match shared.files.discard(scratch) {
-                    Ok(()) => {}
-                    Err(RuntimeError::Unsupported(why)) => outcome::add(&mut report.detail, &why),
-                    Err(e) => not_removed(scratch, &e),
-                }
+            if has_disk {
+                clean_up(&shared, task, spec.as_deref(), &mut report);
             }
             let mut outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
             if shared.config.refuses_memory {
@@ -330,7 +328,15 @@ impl Reports {
                     drop(live);
                     self.finished.extend(outcomes);
                 }
-                Collected::Metrics(metrics) => self.outbox.push_back(ToControl::Progress(metrics)),
+                Collected::Metrics(mut metrics) => {
+                    for of_job in metrics.chunk_by_mut(|a, b| a.task.job == b.task.job) {
+                        let redactor = Redactor::of(&self.shared.config, of_job[0].task.job);
+                        of_job
+                            .iter_mut()
+                            .for_each(|metric| redactor.text(&mut metric.line));
+                    }
+                    self.outbox.push_back(ToControl::Progress(metrics));
+                }
             }
             next = self.found.try_recv().ok();
         }
@@ -419,6 +425,43 @@ impl Reports {
                 let _told_again_after_restart = shared.runtime.forget(&[id]);
             }
         });
+    }
+}
+
+/// Keeps what is to stay of a task's files, and adds to its report what only the node has seen. Blocking.
+fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut RunReport) {
+    let (config, run) = (&shared.config, RunId::task(task));
+    let scratch = launch::scratch(&config.data_dir, &run);
+    replaced::keep(&scratch, report);
+    crate::outputs::keep(shared, task, &scratch, report);
+    match shared.files.discard(&scratch) {
+        Ok(()) => {}
+        Err(RuntimeError::Unsupported(why)) => outcome::add(&mut report.detail, &why),
+        Err(e) => not_removed(&scratch, &e),
+    }
+    if let Err(e) = Redactor::of(config, task.job).files(&launch::task_logs(&config.data_dir, task))
+    {
+        outcome::add(
+            &mut report.detail,
+            &format!("secrets could not be hidden in its output: {e}"),
+        );
+    }
+    if let Some(places) = prism_network::take_refusals(&secrets::dir(config, task.job.0), &run)
+        .filter(|_| report.failure().is_some())
+    {
+        outcome::add(
+            &mut report.detail,
+            &format!("`network` did not let it reach {places}"),
+        );
+    }
+    let mut written = spec
+        .iter()
+        .flat_map(|spec| volumes::written(&spec.attached));
+    if report.failure().is_none()
+        && let Some((_, why)) = written.find_map(|key| volumes::overfull(shared, key))
+    {
+        report.cause = prism_types::StopCause::DiskExceeded;
+        outcome::add(&mut report.detail, &why);
     }
 }
 

@@ -12,8 +12,8 @@ use prism_types::{RunId, RunReport, SandboxId};
 
 use super::restores::{Asked, PANICKED, Prepared};
 use super::{Worker, now};
-use crate::launch;
 use crate::sandboxes::{Phase, unknown};
+use crate::{launch, staging};
 
 impl Worker {
     /// Asks all in them to end, and gives it the grace.
@@ -57,6 +57,8 @@ impl Worker {
     /// A sandbox is over. The runtime forgets it before anybody is told, who could start it again.
     pub(super) fn sandbox_over(&self, id: SandboxId) {
         self.shared.channels.close_all(id);
+        self.shared.gpus.release(&RunId::sandbox(id));
+        staging::secrets::remove(&self.shared.config, id.0);
         let _told_again_after_restart = self.shared.runtime.forget(&[RunId::sandbox(id)]);
         if self.shared.table.over(id) {
             self.remove_files(id);
@@ -76,6 +78,7 @@ impl Worker {
                 true => shared.files.discard(&scratch).map_err(io::Error::other),
                 false => shared.spares.give(&*shared.files, &scratch),
             };
+            staging::forget(&shared, sandbox.0);
             if let Err(e) = shared.table.remove(sandbox).and(removed) {
                 tracing::warn!(%sandbox, error = %e, "could not remove all of a sandbox; the rest goes at the next start");
             }
@@ -89,7 +92,9 @@ impl Worker {
             if self.shared.table.holds(id) || self.restores.has(id) {
                 continue;
             }
-            if spec.snapshot.is_some() && self.shared.table.phase(id).is_none() {
+            if spec.needs_staging()
+                || spec.snapshot.is_some() && self.shared.table.phase(id).is_none()
+            {
                 let shared = self.shared.clone();
                 let prepare = move || prepare_sandbox(&shared, id, &spec);
                 self.restores.begin(id, prepare);
@@ -150,11 +155,25 @@ fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) ->
             config.sandboxes_max
         ));
     }
+    let image = match spec.image.digest() {
+        Some(_) => crate::sandboxes::image::exact(shared, spec),
+        None => spec.image.clone(),
+    };
+    let staged = staging::stage(shared, id.0, &image, &spec.attached)?;
     let spec = &match shared.table.get(id) {
         Some((kept, _)) => kept,
         None => crate::sandboxes::image::pinned(shared, spec).map_err(|e| e.to_string())?,
     };
-    let launch = launch::sandbox(config, &*shared.files, id, spec).map_err(|e| e.to_string())?;
+    let mut launch =
+        launch::sandbox(config, &*shared.files, id, spec).map_err(|e| e.to_string())?;
+    staged.add_to(&mut launch);
+    if !shared
+        .gpus
+        .give(spec.resources.gpu, &mut launch)
+        .map_err(|e| e.to_string())?
+    {
+        return Err("what is free of this node's GPUs is in shares of several; try again when other work has ended".to_owned());
+    }
     if is_new && spec.snapshot.is_none() {
         let scratch = launch::scratch(&config.data_dir, &launch.id);
         shared.spares.take(&scratch);

@@ -16,6 +16,7 @@ use crate::listing::pages;
 use crate::output::Out;
 use crate::server::{Server, typed};
 use crate::unsent::{NO_FILE, Origin};
+pub use installed::editable_sources;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
 use words::{IN_PROJECT, NO_MODULE, says};

@@ -28,14 +28,22 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
         out.note("a task can write neither in /usr nor in a volume that is read-only: show it a folder for results with --volume FOLDER, and name that by its relative path");
     }
-    if said(NO_NETWORK) {
-        out.note("a task has no network but a loopback of its own: send along what it needs, or run it with --isolation none");
+    if said(NO_NETWORK) && !spec.attached.has_network() {
+        out.note("a task has no network but a loopback of its own: give it one with --network internet (`network` in a job file), or run it with --isolation none");
     }
     if let Some(device) = message.and_then(device) {
         out.note(&format!("a task has none of this machine's devices, such as {device}: run it with --isolation none"));
     }
     if spec.image != ImageRef::Host {
         return;
+    }
+    if let Some(python) = spec
+        .env
+        .get("VIRTUAL_ENV")
+        .or(spec.env.get("CONDA_PREFIX"))
+        .filter(|_| said(&[NO_MODULE]))
+    {
+        return out.note(&format!("its Python is that of {python}: install the package there; modules of your own come with `project: .`"));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
         .into_iter()

@@ -18,6 +18,7 @@ use prism_client::Ask;
 Examples:
   prismctl image load ./alpine.tar --name alpine
   prismctl image load /srv/images/python-layout --node n1
+  prismctl image pull python:3.12-slim
   prismctl image ls
 
 The built-in image `host` is each machine's own /usr, read-only; it is always
@@ -33,6 +34,19 @@ pub enum ImageCommand {
         /// Only on this node, by name or id [default: on all that are connected]
         #[arg(long)]
         node: Option<String>,
+    },
+    /// Get what a name means at its registry now; work pulls what it lacks by itself
+    Pull {
+        /// Such as python:3.12-slim
+        name: String,
+        /// Only to this node [default: to all that are connected]
+        #[arg(long)]
+        node: Option<String>,
+    },
+    /// Remove an image that nothing uses
+    Rm {
+        /// Its name
+        name: String,
     },
     /// List the images and the nodes that have them
     Ls(WatchArgs),
@@ -54,12 +68,74 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
             let image: ImageView = typed(&answer)?;
             out.doc(&answer, || table(std::slice::from_ref(&image)))?;
         }
+        ImageCommand::Pull { name, node } => {
+            let ask = Ask::new(Op::ImagePull)
+                .json(&prism_api::ImagePull {
+                    name: name.clone(),
+                    node,
+                })
+                .patient(std::time::Duration::from_secs(6 * 3_600));
+            let answer = with_progress(server, Some(&name), server.ask(ask)).await?;
+            let image = typed(&answer)?;
+            out.doc(&answer, || table(&[image]))?;
+        }
+        ImageCommand::Rm { name } => {
+            server
+                .ask(
+                    Ask::new(Op::ImageRemove)
+                        .at(&name)
+                        .patient(crate::project::upload::PATIENCE),
+                )
+                .await?;
+            out.note(&format!("image {name} is removed"));
+        }
         ImageCommand::Ls(watch) => {
             let rows = |items: &[Value]| Ok(table(&typed_all(items)?));
             show(server, out, Ask::new(Op::ImageList), 1_000_000, watch, rows).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Says how far nodes are with an image while some work goes on.
+pub async fn with_progress<T>(
+    server: &Server,
+    image: Option<&str>,
+    work: impl Future<Output = T>,
+) -> T {
+    let image = image
+        .filter(|name| *name != "host")
+        .and_then(|name| prism_content::Reference::parse(name).ok())
+        .map(|image| image.name());
+    let tell = async {
+        let (mut progress, mut pause) = (crate::project::Progress::new(), 1);
+        loop {
+            tokio::time::sleep(std::time::Duration::from_secs(pause)).await;
+            let all = server
+                .ask(Ask::new(Op::PullList))
+                .await
+                .and_then(|page| typed::<Vec<prism_api::PullView>>(&page["items"]))
+                .unwrap_or_default();
+            pause = (pause * 2).min(60);
+            if let Some(pull) = all.iter().find(|pull| Some(&pull.name) == image.as_ref()) {
+                let doing = if pull.done < pull.total {
+                    "pulling"
+                } else {
+                    "unpacking"
+                };
+                progress.tell(
+                    &format!("{doing} {} on {}", pull.name, pull.node),
+                    pull.done,
+                    pull.total,
+                );
+                pause = 1;
+            }
+        }
+    };
+    tokio::select! {
+        done = Box::pin(work) => done,
+        never = tell, if image.is_some() => never,
+    }
 }
 
 fn absolute(path: &Path) -> Result<String, Failure> {

@@ -20,6 +20,8 @@ pub mod recover;
 mod repin;
 pub mod run;
 pub mod sandbox;
+pub mod secret;
 pub mod server;
 pub mod sweep;
 pub mod token;
+pub mod volume;

@@ -1,5 +1,6 @@
 //! `job`: submit, look, wait, results, logs, and what can be done to one.
 
+pub mod files;
 mod gaps;
 pub mod here;
 mod logs;
@@ -28,7 +29,7 @@ pub use gaps::Gaps;
 pub(crate) use logs::{MixedAttempts, copy, follow_output};
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
-pub use submit::{never, send, warn};
+pub use submit::{if_it_fits, never, send, warn};
 pub use wait::end_unknown;
 pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 pub use what::WhatArgs;
@@ -77,6 +78,8 @@ pub enum JobCommand {
     Results(results::ResultsArgs),
     /// Print the output of one task
     Logs(logs::LogsArgs),
+    /// List the files that tasks have left, or fetch them
+    Files(files::FilesArgs),
     /// End a job, or some of its tasks; what has completed keeps its result
     Cancel(many::CancelArgs),
     /// Run the failed and cancelled tasks of a job again, or some of them
@@ -99,7 +102,7 @@ impl JobCommand {
     /// Whether it can be done while nothing of the job runs.
     pub fn needs_no_run(&self) -> bool {
         match self {
-            Self::Get { .. } => true,
+            Self::Get { .. } | Self::Files(_) => true,
             Self::Results(args) => !args.follow,
             Self::Logs(args) => !args.follow,
             _ => false,
@@ -144,6 +147,7 @@ impl JobCommand {
             Self::Get { job } => (Some(job.clone()), false),
             Self::Wait(args) => (args.jobs.first().cloned(), false),
             Self::Results(args) => (Some(args.job.clone()), false),
+            Self::Files(args) => (Some(args.job.clone()), false),
             Self::Logs(args) => (Some(args.job.clone()), false),
             Self::Cancel(args) => (args.jobs.first().cloned(), true),
             Self::Retry(which) => (which.jobs.first().cloned(), true),
@@ -250,6 +254,7 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Wait(args) => return wait_all::all(&args, Some(server), out).await,
         JobCommand::Results(args) => return results::run(&args, server, out).await,
         JobCommand::Logs(args) => return logs::run(&args, server, out).await,
+        JobCommand::Files(args) => return files::run(&args, server, out).await,
         JobCommand::Cancel(args) => many::cancel(&args, server, out).await?,
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, Op::JobRemove, server, out).await?,

@@ -64,7 +64,7 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &Out) -> Done {
     spec.group = args.group.or(spec.group.take());
     spec_file::place(&mut submission, server.target().namespace.as_ref());
     let has_key = args.key.is_some();
-    let answer = send(server, &submission, args.key).await?;
+    let answer = send(server, &submission, args.key, args.what.attached.queue).await?;
     if let Ok(job) = typed(&answer) {
         note_over(&job, has_key, out);
     }
@@ -99,6 +99,7 @@ pub async fn send(
     server: &Server,
     submission: &Submission,
     key: Option<String>,
+    queue: bool,
 ) -> Result<Value, Failure> {
     if !server.is_embedded
         && let Some(doubt) = crate::habits::permissions::of_umask(&submission.spec)
@@ -111,11 +112,27 @@ pub async fn send(
     } else {
         Op::JobSubmit
     };
-    let mut ask = Ask::new(op).json(&submission.to_wire());
+    let mut ask = Ask::new(op).json(&crate::project::upload::body(server, submission).await?);
+    if submission.spec.has_project() || !submission.local.environments.is_empty() {
+        ask = ask.patient(crate::project::upload::PATIENCE);
+    }
     if let Some(key) = key {
         ask = ask.key(key);
     }
-    server.ask(ask).await
+    if_it_fits(server, ask, queue).await
+}
+
+/// Submits work, which is refused where no node could ever run it unless it is to `queue`.
+///
+/// # Errors
+/// What the server says.
+pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value, Failure> {
+    match server.ask(ask.clone().query("fit", !queue)).await {
+// A server of an earlier version.
+Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => server.ask(ask).await,
+Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => Err(e.next("--queue lets it wait for another machine; `prismctl run --local` runs a job without the server")),
+answer => answer,
+}
 }
 
 /// Says so at once where no machine that is there now can ever run it.

@@ -304,12 +304,22 @@ pub fn best(beam: &BestBeam, objective: Option<&ObjectiveView>) -> String {
         "best" => format!("best={}", scalar(value)),
         _ => format!("best {metric}={}", scalar(value)),
     };
+    if let Some(seeds) = &beam.seeds {
+        let (mean, spread) = prism_spec::mean_and_spread(seeds);
+        text = format!(
+            "best {metric}={} +/-{} over {} seeds",
+            human::number(mean),
+            human::number(spread),
+            seeds.len()
+        );
+    }
     if beam.point.is_empty() {
         text.push_str(&format!(" by {}", beam.runner));
     } else {
         let point: Vec<String> = beam
             .point
             .iter()
+            .filter(|(name, _)| beam.seeds.is_none() || *name != prism_spec::SEED)
             .map(|(k, v)| format!("{k}={}", exact(v)))
             .collect();
         text.push_str(&format!(" at {}", point.join(" ")));

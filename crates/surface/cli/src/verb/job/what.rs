@@ -50,6 +50,17 @@ pub struct WhatArgs {
     /// Environment of each task, before all that the file says; NAME alone passes ours on; may be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
+    /// Run it in a copy of this folder, without what .gitignore names
+    #[arg(long, value_name = "DIR")]
+    project: Option<String>,
+    /// Python environment, by folder or name, or `none` [default: the active one]
+    #[arg(long, value_name = "ENV")]
+    python: Option<String>,
+    /// Keep this file, folder or pattern of each task; may be repeated
+    #[arg(long, value_name = "PATH")]
+    outputs: Vec<String>,
+    #[command(flatten)]
+    pub attached: crate::attach_args::AttachArgs,
     /// Root file system of the command
     #[arg(long)]
     image: Option<String>,
@@ -145,7 +156,9 @@ impl WhatArgs {
                 script.submission(&words, self.fields()?, out)?
             }
         };
-        note_unsent(&submission.spec, out);
+        if !submission.spec.has_project() {
+            note_unsent(&submission.spec, out);
+        }
         self.with_input(submission, runs_here, out)
     }
 
@@ -198,6 +211,11 @@ impl WhatArgs {
 
     /// Refuses what a job file says itself.
     fn only_of_commands(&self) -> Result<(), Failure> {
+        if let Some(field) = self.with_project(Map::new()).keys().next() {
+            return Err(Failure::usage(format!(
+                "a job file says `{field}` itself, so there is no flag for that beside it"
+            )));
+        }
         let given = [
             ("arguments", "command", !self.args.is_empty()),
             ("a command", "command", !self.command.is_empty()),
@@ -259,7 +277,25 @@ impl WhatArgs {
         if !resources.is_empty() {
             job.insert("resources".into(), Value::Object(resources));
         }
-        Ok(job)
+        Ok(self.with_project(job))
+    }
+
+    fn with_project(&self, job: Map<String, Value>) -> Map<String, Value> {
+        let mut job = Value::Object(job);
+        self.attached.lay_over(&mut job);
+        // From here, wherever a script lies.
+        let folder = |name: &String| {
+            std::path::absolute(name)
+                .ok()
+                .filter(|path| path.exists())
+                .map_or(name.clone(), |path| path.display().to_string())
+        };
+        job["project"] = json!(self.project.as_ref().map(folder));
+        job["python"] = json!(self.python.as_ref().map(folder));
+        job["outputs"] = json!(Some(&self.outputs).filter(|all| !all.is_empty()));
+        let mut job = job.as_object_mut().map(std::mem::take).unwrap_or_default();
+        job.retain(|_, value| !value.is_null());
+        job
     }
 
     /// Puts into a job what the command line says of any, also of one from a file.

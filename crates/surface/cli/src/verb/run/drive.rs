@@ -22,6 +22,8 @@ const RUNS_MAX: u32 = 10_000;
 
 /// A run on a server, which may be the embedded one.
 pub struct Drive<'a> {
+    /// Whether it may wait for a machine that can run it.
+    pub queue: bool,
     /// Where.
     pub server: &'a Server,
     /// What.
@@ -50,6 +52,9 @@ impl Drive<'_> {
     /// # Errors
     /// What the server says.
     pub async fn start(&self, new: bool, alone: bool) -> Result<String, Failure> {
+        if self.server.is_embedded {
+            crate::local::Secrets::give(self.server, &self.submission.spec).await?;
+        }
         let namespace = &self.submission.spec.namespace;
         if alone && namespace.as_str() != "default" {
             // A server of one's own has the namespaces that one names.
@@ -265,7 +270,7 @@ impl Drive<'_> {
         let ask = ask.query("namespace", &self.submission.spec.namespace);
         let answer = self
             .server
-            .ask(ask.json(&self.labelled().to_wire()))
+            .ask(ask.json(&crate::project::upload::body(self.server, &self.labelled()).await?))
             .await?;
         let said = crate::verb::sweep::extended(&typed(&answer)?);
         self.out.note(&format!("{said}; --new starts anew"));
@@ -369,7 +374,7 @@ impl Drive<'_> {
     }
 
     async fn submit(&self, key: Option<String>) -> Result<String, Failure> {
-        let answer = job::send(self.server, &self.labelled(), key).await?;
+        let answer = job::send(self.server, &self.labelled(), key, self.queue).await?;
         let id = answer["id"].as_str().unwrap_or_default().to_owned();
         let what = if self.noun() == "sweep" {
             "beam"
@@ -399,6 +404,14 @@ impl Drive<'_> {
         id: &str,
         rest: &mut by_hand::Unprinted,
     ) -> Result<bool, Failure> {
+        let image = match &self.submission.spec.image {
+            prism_spec::ImageRef::Named(name) => Some(name.as_str()),
+            prism_spec::ImageRef::Host => None,
+        };
+        crate::verb::image::with_progress(self.server, image, self.watch(id, rest)).await
+    }
+
+    async fn watch(&self, id: &str, rest: &mut by_hand::Unprinted) -> Result<bool, Failure> {
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
             let over = by_hand::until_over(self, id, rest).await;
             if over.as_ref().is_err_and(Failure::is_quiet) {

@@ -43,6 +43,10 @@ pub async fn start(
         data_dir: data.clone(),
         capacity,
         port,
+        cache_dir: crate::local::cache_dir()
+            .filter(|dir| crate::dirs::make_private(dir).is_ok())
+            .unwrap_or_else(|| data.clone()),
+        offers: crate::local::offers()?,
     })
     .await
     .map_err(|e| {
@@ -68,7 +72,7 @@ pub async fn start(
     let without = match embedded.plain {
         _ if job.isolation == IsolationSpec::None => None,
         PlainInstead::All => Some("no sandbox can be made here"),
-        PlainInstead::WithDisk if job.resources.disk.0 > 0 => Some(
+        PlainInstead::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
             "no sandbox with files on disk can be made where runs are kept (XDG_STATE_HOME names another place)",
         ),
         PlainInstead::WithDisk | PlainInstead::None => None,
@@ -119,6 +123,9 @@ pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), Failure> {
     // Where the memory cannot be read no node starts, and that says why.
     if task.fits(has) || has.memory.0 == 0 {
         return Ok(());
+    }
+    if task.gpu > has.gpu {
+        return Err(Failure::invalid(format!("resources.gpu: each task asks for {}, and this machine has {}", task.gpu, has.gpu)).next("GPUs are found by /dev/nvidia0… and /dev/kfd, as far as CUDA_VISIBLE_DEVICES leaves them"));
     }
     let amount = |of: &Resources| {
         let (memory, disk) = (human::size(of.memory.0), human::size(of.disk.0));

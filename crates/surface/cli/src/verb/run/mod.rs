@@ -7,7 +7,7 @@ mod by_hand;
 mod claim;
 mod drive;
 mod earlier;
-mod embedded;
+pub mod embedded;
 mod grace;
 mod group;
 mod home;
@@ -28,7 +28,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
-use prism_spec::{ImageRef, JobSpec, Submission};
+use prism_spec::Submission;
 use sha2::{Digest, Sha256};
 
 use super::job::{self, WhatArgs, interruptible};
@@ -97,7 +97,7 @@ pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     done
 }
 
-fn is_gone(target: &crate::settings::Target) -> bool {
+pub fn is_gone(target: &crate::settings::Target) -> bool {
     target.may_be_gone() && !crate::context::answers_here(&target.api)
 }
 
@@ -144,7 +144,6 @@ async fn place_and_run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
         self::digest(&submission)
     };
     let home = Home::last_of(&digest)?;
-    can_run_here(&submission.spec)?;
     let home = match args.new {
         true => home,
         false => home.inherit(&submission, out)?,
@@ -207,6 +206,11 @@ fn digest(submission: &Submission) -> String {
     let mut same = submission.clone();
     // A file that was only touched is the same.
     same.spec.file_times = Vec::new();
+    same.spec
+        .project
+        .trees
+        .iter_mut()
+        .for_each(|tree| tree.sha256.clear());
     hex_digest(&same.to_wire().to_string())
 }
 
@@ -231,6 +235,7 @@ async fn on_server(
         out,
         often: Duration::from_millis(500),
         is_resumed: Cell::default(),
+        queue: args.what.attached.queue,
         unseen: &|id| home.is_watched(id),
         upstream: after::upstream(server, &submission.spec).await?,
     };
@@ -304,15 +309,6 @@ async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Clai
     Ok(claim)
 }
 
-fn can_run_here(spec: &JobSpec) -> Result<(), Failure> {
-    if let ImageRef::Named(image) = &spec.image {
-        let text = format!("the image {image} is not here: without a server there are no images");
-        return Err(Failure::invalid(text)
-            .next("start one with `prismd dev`, and give it the image: prismctl image load FILE"));
-    }
-    Ok(())
-}
-
 async fn start_node<'a>(
     home: &'a Home,
     submission: &'a Submission,
@@ -361,6 +357,7 @@ async fn here(
             out,
             often: Duration::from_millis(150),
             is_resumed: Cell::default(),
+            queue: args.what.attached.queue,
             unseen: &unseen,
             upstream,
         };

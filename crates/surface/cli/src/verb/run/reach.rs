@@ -71,6 +71,14 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
             return false;
         }
     }
+    if is_own
+        && spec.has_project()
+        && !spec.volumes.is_empty()
+        && crate::project::upload::shows_own_folders(server).await == Some(false)
+    {
+        out.note("the server of this machine shows tasks none of your folders (--allow-plain); running here instead");
+        return false;
+    }
     let before = spec
         .after
         .iter()

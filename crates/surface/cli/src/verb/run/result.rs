@@ -24,7 +24,15 @@ const OUTPUT_MAX: usize = 64 << 10;
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn show(
+pub async fn show(server: &Server, sent: (&Submission, &Origin), id: &str, out: &Out) -> Done {
+    let exit = print(server, sent, id, out).await?;
+    match sent.0.spec.has_outputs() {
+        true => Ok(job::files::of_run(server, &sent.0.spec, id, exit, out).await),
+        false => Ok(exit),
+    }
+}
+
+async fn print(
     server: &Server,
     (submission, origin): (&Submission, &Origin),
     id: &str,
@@ -67,13 +75,14 @@ pub async fn show(
 }
 
 fn note_lost(lost: bool, submission: &Submission, out: &Out) {
-    let sees_folders = submission.spec.volumes.iter().any(|v| !v.read_only);
+    let sees_folders =
+        submission.spec.writable_volumes().next().is_some() || submission.spec.has_outputs();
     if lost && !sees_folders {
         let place = match submission.spec.isolation {
             IsolationSpec::Sandbox => "",
             IsolationSpec::None => " in their own folder or home",
         };
-        out.note(&format!("files that tasks write{place} go with them: print what is to stay, or let them write into a folder of yours with `volumes` (--volume out)"));
+        out.note(&format!("files that tasks write{place} go with them: print what is to stay, name it in `outputs`, or let them write into a folder of yours with `volumes` (--volume out)"));
     }
 }
 

@@ -36,7 +36,7 @@ pub struct CreateArgs {
     /// Its name; unique among the living
     #[arg(long)]
     name: Option<Name>,
-    /// Root file system: `host`, or a loaded image [default: host]
+    /// Root file system: `host`, a loaded image, or one of a registry [default: host]
     #[arg(long)]
     image: Option<String>,
     /// Start from this snapshot, by id or name
@@ -62,6 +62,8 @@ pub struct CreateArgs {
     /// For finding it again; may be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = pair)]
     labels: Vec<(String, String)>,
+    #[command(flatten)]
+    attached: crate::attach_args::AttachArgs,
     /// Do not wait until it runs
     #[arg(long)]
     no_wait: bool,
@@ -81,6 +83,7 @@ pub fn pair(s: &str) -> Result<(String, String), String> {
 /// When the file is wrong, what the server says, or when it could not start.
 pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
     let wait = !args.no_wait;
+    let queue = args.attached.queue;
     let body = body(
         args,
         server.target().namespace.as_ref(),
@@ -90,7 +93,16 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
         .query("wait", wait)
         .json(&body)
         .patient(START_MAX);
-    started(server.ask(ask).await?, wait, server, out).await
+    let start = async {
+        started(
+            crate::verb::job::if_it_fits(server, ask, queue).await?,
+            wait,
+            server,
+            out,
+        )
+        .await
+    };
+    crate::verb::image::with_progress(server, body["image"].as_str(), start).await
 }
 
 /// Prints a sandbox that was to start, and fails unless it runs or nobody waits for that.
@@ -148,7 +160,13 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
                 .next(format!("prismctl sandbox create --name {name}")));
         }
         Some(path) => match spec_file::document(path)?.0 {
-            Document::Sandbox(spec) => sandbox_to_wire(&spec),
+            Document::Sandbox(mut spec) => {
+                for volume in &mut spec.attached.paths {
+                    volume.path = crate::volumes::find(volume, &path.with_file_name(""))
+                        .map_err(|why| Failure::file(format!("volumes: {}: {why}", volume.path)))?;
+                }
+                sandbox_to_wire(&spec)
+            }
             other => {
                 let text = format!("{} holds a {}, not a sandbox", path.display(), other.noun());
                 return Err(Failure::invalid(text).next(format!("prismctl run {}", path.display())));
@@ -194,6 +212,7 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
             body["resources"][name] = value;
         }
     }
+    args.attached.lay_over(&mut body);
     Ok(body)
 }
 

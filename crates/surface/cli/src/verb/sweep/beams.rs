@@ -16,7 +16,8 @@ use crate::verb::job;
 /// Fields of results that a table has unless it is told which.
 const FIELDS_SHOWN: usize = 8;
 /// Names of what every beam has.
-const OWN: [(&str, Source<'_>); 7] = [
+const OWN: [(&str, Source<'_>); 8] = [
+    ("peak_memory", Source::Memory),
     ("index", Source::Index),
     ("beam", Source::Index),
     ("runner", Source::Runner),
@@ -32,9 +33,12 @@ pub struct ShownArgs {
     /// Order the beams by this parameter or field of their results: the objective's best first, of others the smallest; `-NAME` the reverse
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     sort: Option<String>,
-    /// These parameters and fields of results, in this order; also `time` and `why`
+    /// These parameters and fields of results, in this order; also `time`, `memory` and `why`
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     columns: Vec<String>,
+    /// With `repeat`, a row for each seed in the place of means
+    #[arg(long)]
+    pub(super) seeds: bool,
 }
 
 /// What a column shows.
@@ -46,6 +50,7 @@ enum Source<'a> {
     Status,
     Result(&'a str),
     Time,
+    Memory,
     Reason,
     Why,
 }
@@ -82,6 +87,7 @@ impl Row<'_> {
             Source::Status => self.status.as_str().into(),
             Source::Result(name) => self.field(name)?.clone(),
             Source::Time => (self.over?.wall_ms? as f64 / 1000.0).into(),
+            Source::Memory => self.over?.memory_peak.filter(|bytes| *bytes > 0)?.into(),
             Source::Reason => self.over?.reason?.as_str().into(),
             Source::Why => {
                 let failed = self.over.filter(|beam| beam.status == BeamStatus::Failed)?;
@@ -97,6 +103,7 @@ impl Row<'_> {
     /// The same for people.
     fn shown(&self, source: Source<'_>) -> Option<String> {
         match source {
+            Source::Memory => self.value(source)?.as_u64().map(human::size),
             Source::Time => Some(human::duration(Millis(self.over?.wall_ms?))),
             Source::Result(name) => self.field(name).map(job::scalar),
             _ => self.value(source).as_ref().map(job::exact),
@@ -178,7 +185,8 @@ impl<'a> Beams<'a> {
             .map(|p| (p.as_str(), Source::Point(p)));
         let all = parameters
             .chain(self.fields.iter().map(|f| (*f, Source::Result(f))))
-            .chain(OWN);
+            .chain(OWN)
+            .chain([("memory", Source::Memory)]);
         let found = all.clone().find(|(known, _)| *known == name);
         match found.or_else(|| {
             all.clone()
@@ -274,7 +282,7 @@ impl<'a> Beams<'a> {
         };
         let fields: Vec<&str> = self.fields.iter().copied().filter(is_new).collect();
         let (fields, hidden) = fields.split_at(fields.len().min(FIELDS_SHOWN));
-        let columns = self.columns(fields, &[Source::Time, Source::Why]);
+        let columns = self.columns(fields, &[Source::Time, Source::Memory, Source::Why]);
         let is_number = |name: &str| {
             self.rows
                 .iter()
@@ -284,6 +292,7 @@ impl<'a> Beams<'a> {
         let head = |source: &Source<'_>| match source {
             Source::Index => ("beam".to_owned(), Column::Right),
             Source::Point(_) | Source::Time => (self.heading(*source), Column::Right),
+            Source::Memory => (self.heading(*source), Column::ExtraRight),
             Source::Status => (self.heading(*source), Column::Whole),
             Source::Result(name) if Some(*name) == objective && is_number(name) => {
                 (self.heading(*source), Column::Whole)
@@ -306,6 +315,20 @@ impl<'a> Beams<'a> {
                 0
             },
         )
+    }
+
+    /// Headings, then a row for each, with all fields.
+    pub fn cells(&self) -> Vec<Vec<String>> {
+        let columns = self.columns(&self.fields, &[Source::Time, Source::Memory, Source::Why]);
+        let rows = self.rows.iter().map(|row| {
+            columns
+                .iter()
+                .map(|source| row.shown(*source).unwrap_or_default())
+                .collect()
+        });
+        std::iter::once(columns.iter().map(|source| self.heading(*source)).collect())
+            .chain(rows)
+            .collect()
     }
 
     /// Prints all that have a point. Times are seconds.

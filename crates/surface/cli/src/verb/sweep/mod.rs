@@ -3,6 +3,8 @@
 mod beams;
 mod compare;
 mod doubts;
+mod report;
+mod seeds;
 mod show;
 
 use std::path::{Path, PathBuf};
@@ -53,6 +55,15 @@ pub enum SweepCommand {
         #[command(flatten)]
         shown: ShownArgs,
     },
+    /// List the files that beams have left, or fetch them
+    Files(job::files::FilesArgs),
+    /// Write one HTML file with its beams, plots and their pictures
+    Report {
+        /// Id or name
+        sweep: String,
+        /// Where to [default: NAME.html]
+        file: Option<PathBuf>,
+    },
     /// Show sweeps side by side: the best of each, and what it took
     Compare {
         /// Ids or names
@@ -99,7 +110,8 @@ impl SweepCommand {
             Self::Run(_) => (None, true),
             Self::Rm(args) => (args.names.first().cloned(), args.names.len() == 1),
             Self::Ls { .. } | Self::Compare { .. } => (None, false),
-            Self::Get { sweep, .. } => (Some(sweep.clone()), false),
+            Self::Files(args) => (Some(args.job.clone()), false),
+            Self::Get { sweep, .. } | Self::Report { sweep, .. } => (Some(sweep.clone()), false),
             Self::Extend { sweep, .. }
             | Self::Finish { sweep }
             | Self::Cancel { sweep }
@@ -116,6 +128,9 @@ pub struct SweepRunArgs {
     /// Only submit it, and print its id
     #[arg(short, long)]
     detach: bool,
+    /// Let it wait for a machine that can run it, where none of those there can
+    #[arg(long)]
+    queue: bool,
 }
 
 /// Does it.
@@ -133,6 +148,10 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             let answer = server.ask(Ask::new(Op::SweepGet).at(sweep)).await?;
             show::show_as(&answer, &shown, out)?;
         }
+        SweepCommand::Files(args) => return job::files::run(&args, server, out).await,
+        SweepCommand::Report { sweep, file } => {
+            return report::run(&sweep, file, server, out).await;
+        }
         SweepCommand::Finish { sweep } => {
             let answer = server.ask(Ask::new(Op::SweepFinish).at(sweep)).await?;
             return until_over(&answer, false, server, out).await;
@@ -146,7 +165,7 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
         } => {
             let mut ask = Ask::new(Op::SweepExtend).at(sweep).maybe("points", points);
             if let Some(file) = file {
-                ask = ask.json(&read(&file, server)?.to_wire());
+                ask = ask.json(&crate::project::upload::body(server, &read(&file, server)?).await?);
             }
             let answer = server.ask(ask).await?;
             out.note(&extended(&typed(&answer)?));
@@ -207,7 +226,7 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
     crate::habits::doubts(&submission)
         .iter()
         .for_each(|doubt| out.note(doubt));
-    let answer = job::send(server, &submission, None).await?;
+    let answer = job::send(server, &submission, None, args.queue).await?;
     let sweep: SweepView = typed(&answer)?;
     if !args.detach {
         out.note(&format!("sweep {} is submitted", sweep.id));

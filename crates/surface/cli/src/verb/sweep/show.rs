@@ -38,7 +38,8 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
     {
         flatten(result);
     }
-    let beams = Beams::of(&sweep, shown)?;
+    let points = super::seeds::by_point(&sweep).filter(|_| !shown.seeds);
+    let beams = Beams::of(points.as_ref().unwrap_or(&sweep), shown)?;
     if out.format == Format::Csv {
         // What has no place among rows of beams.
         let left = sweep.pending.len() as u64;

@@ -1,0 +1,85 @@
+//! The form of a secret at rest: the id of its key, a nonce, and its value under AES-256-GCM, bound to its namespace and name.
+
+#![forbid(unsafe_code)]
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::digest::{SHA256, digest};
+
+/// What secrets are sealed with. It is kept apart from them.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SealingKey(pub [u8; 32]);
+
+impl std::fmt::Debug for SealingKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "SealingKey({:016x})", self.id())
+    }
+}
+
+fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the kernel gives random bytes");
+    bytes
+}
+
+/// The id of the key that something was sealed with.
+pub fn key_id(sealed: &[u8]) -> Option<u64> {
+    sealed.first_chunk().copied().map(u64::from_be_bytes)
+}
+
+impl SealingKey {
+    /// A new one.
+    pub fn generate() -> Self {
+        Self(random())
+    }
+
+    /// Names it, and says nothing of it.
+    pub fn id(&self) -> u64 {
+        key_id(digest(&SHA256, &self.0).as_ref()).expect("a digest has 32 bytes")
+    }
+
+    fn cipher(&self) -> LessSafeKey {
+        LessSafeKey::new(
+            UnboundKey::new(&AES_256_GCM, &self.0).expect("it has the length of a key"),
+        )
+    }
+
+    /// Seals the value of a secret.
+    pub fn seal(&self, namespace: &str, name: &str, value: &[u8]) -> Vec<u8> {
+        let (nonce, mut body) = (random::<NONCE_LEN>(), value.to_vec());
+        self.cipher()
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(format!("{namespace}/{name}")),
+                &mut body,
+            )
+            .expect("a secret is far shorter than the cipher allows");
+        [&self.id().to_be_bytes()[..], &nonce, &body].concat()
+    }
+
+    /// The value, unless it was changed, or sealed with another key or for another secret.
+    pub fn open(&self, namespace: &str, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, body) = sealed.get(size_of::<u64>()..)?.split_first_chunk()?;
+        let mut body = body.to_vec();
+        let opened = self.cipher().open_in_place(
+            Nonce::assume_unique_for_key(*nonce),
+            Aad::from(format!("{namespace}/{name}")),
+            &mut body,
+        );
+        opened.ok().map(|value| value.to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_opens_with_its_key_and_in_its_place_only() {
+        let key = SealingKey::generate();
+        let sealed = key.seal("a", "token", b"value");
+        assert_eq!(key_id(&sealed), Some(key.id()));
+        assert_eq!(key.open("a", "token", &sealed).unwrap(), b"value");
+        assert_eq!(key.open("b", "token", &sealed), None);
+        assert_eq!(SealingKey::generate().open("a", "token", &sealed), None);
+    }
+}

@@ -1,0 +1,138 @@
+//! What any kind of work gets from outside its sandbox: network, secrets, volumes and devices.
+
+use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::{ImageRef, VolumeSpec};
+
+/// All of that. A field that a node does not know is refused: it would be ignored in silence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Attachments {
+    /// Where it may connect to.
+    #[serde(skip_serializing_if = "is_default")]
+    pub network: Vec<EgressRule>,
+    /// Its ports that are reached through its node.
+    #[serde(skip_serializing_if = "is_default")]
+    pub publish: Vec<PublishedPort>,
+    /// Secrets of its namespace.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secrets: Vec<SecretUse>,
+    /// Volumes by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volumes: Vec<NamedVolume>,
+    /// Of a sandbox, volumes by path; a job has them in [`crate::JobSpec::volumes`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub paths: Vec<VolumeSpec>,
+    /// Devices that its node offers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub devices: Vec<Name>,
+}
+
+impl Attachments {
+    /// Whether it has more of a network than its own loopback.
+    pub fn has_network(&self) -> bool {
+        !self.network.is_empty()
+            || !self.publish.is_empty()
+            || self.secrets.iter().any(|s| s.host.is_some())
+    }
+
+    /// The same as its file says it, without what a server has added.
+    pub fn as_written(&self) -> Self {
+        let mut written = self.clone();
+        written
+            .volumes
+            .iter_mut()
+            .for_each(|volume| volume.managed = None);
+        written
+    }
+}
+
+/// How a secret is given.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SecretUse {
+    /// Which.
+    pub name: String,
+    /// As this variable; beside `host` that holds a placeholder.
+    #[serde(skip_serializing_if = "is_default")]
+    pub env: Option<String>,
+    /// As this file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub file: Option<String>,
+    /// Added outside the sandbox to requests for this origin: `https://HOST:PORT` or `http://HOST:PORT`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host: Option<String>,
+    /// As this header: `NAME: TEXT`, with [`SecretUse::VALUE`] in the text.
+    #[serde(skip_serializing_if = "is_default")]
+    pub header: Option<String>,
+}
+
+impl SecretUse {
+    /// Stands for the secret in a header.
+    pub const VALUE: &str = "{secret}";
+
+    /// Checks the name of a secret.
+    ///
+    /// # Errors
+    /// What is expected.
+    pub fn check_name(name: &str) -> Result<(), String> {
+        let is_sound = name.len() <= 128
+            && name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name
+                .bytes()
+                .all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b));
+        // Not quoted: it may be NAME=VALUE.
+        is_sound.then_some(()).ok_or_else(|| "a secret's name has up to 128 letters, digits, _, - and ., and begins with a letter".to_owned())
+    }
+}
+
+/// A folder that a node's operator offers, or a managed volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamedVolume {
+    /// Which.
+    pub name: Name,
+    /// Where it is seen.
+    pub at: String,
+    /// Whether nothing may be changed in it; as it is offered unless said.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub read_only: Option<bool>,
+    /// It is made for this work, of this size.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub size: Option<Bytes>,
+    /// What is made stays when the work is removed, and later work finds it by its name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keep: bool,
+    /// The key of the managed volume that a server has found or made for it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub managed: Option<String>,
+}
+
+impl NamedVolume {
+    /// The key of a managed volume.
+    pub fn key(namespace: &Name, name: &Name, owner: Option<Id>) -> String {
+        match owner {
+            Some(owner) => format!("{namespace}.{name}.{owner}"),
+            None => format!("{namespace}.{name}"),
+        }
+    }
+}
+
+impl ImageRef {
+    /// The digest (hexadecimal) of `NAME@sha256:…`, by which any node can get it.
+    pub fn digest(&self) -> Option<&str> {
+        let Self::Named(name) = self else { return None };
+        Some(name.split_once("@sha256:")?.1).filter(|hex| crate::is_digest(hex))
+    }
+
+    /// Whether it is what a file says, though a server may have added a digest.
+    pub fn is_written_as(&self, written: &Self) -> bool {
+        match (self, written) {
+            (Self::Named(own), Self::Named(written)) => {
+                own == written || own.split('@').next() == Some(written)
+            }
+            _ => self == written,
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! `network`, `publish`, `secrets` and `devices`.
+
+use prism_types::{Destination, EgressRule};
+
+use super::common::is_identifier;
+use super::volumes;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{Attachments, IsolationSpec, SecretUse, limits};
+
+/// The entries of a field that is a list, or one of them alone.
+pub(super) fn each<T>(
+    top: &Cursor<'_>,
+    field: &str,
+    read: impl Fn(&Cursor<'_>) -> Result<T, SpecError>,
+) -> Result<Vec<T>, SpecError> {
+    match top.get(field) {
+        None => Ok(Vec::new()),
+        Some(list) if list.is_list() => list
+            .items("a list", limits::ATTACHED_MAX)?
+            .map(|item| read(&item))
+            .collect(),
+        Some(one) => Ok(vec![read(&one)?]),
+    }
+}
+
+/// With the volumes of both kinds.
+pub(super) fn attachments(
+    top: &Cursor<'_>,
+    isolation: IsolationSpec,
+) -> Result<Attachments, SpecError> {
+    let (paths, volumes) = volumes::volumes(top)?;
+    let mut attached = Attachments {
+        network: match top.get("network").and_then(|c| c.as_text()) {
+            Some("none") => Vec::new(),
+            _ => each(top, "network", |c| {
+                c.parse("none, internet, or a list of names and ranges")
+            })?,
+        },
+        publish: each(top, "publish", |c| {
+            c.parse("a port such as 8080, 9000:80 or 0.0.0.0:9000:80")
+        })?,
+        secrets: each(top, "secrets", secret)?,
+        devices: each(top, "devices", |c| c.name())?,
+        volumes,
+        paths,
+    };
+    if isolation == IsolationSpec::None {
+        attached
+            .network
+            .retain(|rule| rule.to != Destination::Internet || rule.ports.is_some());
+        let is_closed = top
+            .get("network")
+            .is_some_and(|c| c.as_text() == Some("none"));
+        if is_closed || attached.has_network() {
+            return Err(top.need("isolation")?.error("a plain process has the machine's own network: `network`, `publish` and a secret's `host` need a sandbox"));
+        }
+    }
+    Ok(attached)
+}
+
+fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
+    let field = |name: &str, read: fn(&str) -> Result<String, String>| {
+        c.get(name)
+            .map(|c| read(c.text("a text", limits::PATH_MAX)?).map_err(|why| c.error(why)))
+            .transpose()
+    };
+    let mut secret = SecretUse::default();
+    if let Some(name) = c.as_text() {
+        secret.name = name.to_owned();
+    } else {
+        c.only(
+            "a name, or a table of name, env, file, host and header",
+            &["name", "env", "file", "host", "header"],
+        )?;
+        secret = SecretUse {
+            name: c.need("name")?.text("a name", limits::PATH_MAX)?.to_owned(),
+            env: field("env", variable)?,
+            file: field("file", volumes::place)?,
+            host: field("host", origin)?,
+            header: field("header", header)?,
+        };
+    }
+    SecretUse::check_name(&secret.name).map_err(|why| c.error(why))?;
+    match (&secret.host, &secret.file) {
+        (Some(_), Some(_)) => {
+            return Err(c.error(
+                "`host` keeps it out of the sandbox, and `file` puts it in: expected one of them",
+            ));
+        }
+        (Some(_), None) => {
+            secret.header = secret
+                .header
+                .or_else(|| Some(format!("Authorization: Bearer {}", SecretUse::VALUE)))
+        }
+        (None, _) if secret.header.is_some() => {
+            return Err(c.error("`header` without the `host` whose requests get it"));
+        }
+        (None, None) if secret.env.is_none() => {
+            let usual = secret.name.to_ascii_uppercase().replace(['-', '.'], "_");
+            secret.env = Some(variable(&usual).map_err(|why| c.error(why))?);
+        }
+        (None, _) => {}
+    }
+    Ok(secret)
+}
+
+fn variable(name: &str) -> Result<String, String> {
+    match is_identifier(name, 255) && !name.starts_with("PRISM_") {
+        true => Ok(name.to_owned()),
+        false => Err(format!(
+            "{} cannot be its variable: expected letters, digits and _ in `env`, not beginning with PRISM_",
+            quoted(name)
+        )),
+    }
+}
+
+/// With its scheme and port.
+fn origin(text: &str) -> Result<String, String> {
+    let (scheme, host) = text.split_once("://").unwrap_or(("https", text));
+    let usual = match scheme {
+        "https" => 443,
+        "http" => 80,
+        _ => return Err("expected a host name, for HTTPS, or http://NAME".to_owned()),
+    };
+    let mut rule: EgressRule = host.trim_end_matches('/').parse()?;
+    rule.ports.get_or_insert(usual..=usual);
+    match rule.to {
+        Destination::Name(_) => Ok(format!("{scheme}://{rule}")),
+        _ => Err("expected the name of a host, such as api.example.com".to_owned()),
+    }
+}
+
+fn header(text: &str) -> Result<String, String> {
+    let (name, value) = text.split_once(':').unwrap_or((text, SecretUse::VALUE));
+    let is_name = !name.is_empty()
+        && name
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+    match is_name && value.contains(SecretUse::VALUE) && !value.contains(char::is_control) {
+        true => Ok(format!("{name}: {}", value.trim())),
+        false => Err(format!(
+            "expected a name such as X-Api-Key, or \"Authorization: Token {}\"",
+            SecretUse::VALUE
+        )),
+    }
+}

@@ -1,0 +1,102 @@
+//! `project`, `python`, `environments`, `trees`, `outputs` and `repeat`.
+
+use super::attachments::each;
+use super::volumes::place;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{Attachments, Local, Outputs, Project, TASK_DIR, TreeSpec, is_digest, limits, paths};
+
+pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Project, SpecError> {
+    let output = |c: &Cursor<'_>| output(c, attached);
+    let outputs = match top.get("outputs").filter(Cursor::is_table) {
+        Some(c) => {
+            c.only(
+                "a list of paths, or a table of paths and on_failure",
+                &["paths", "on_failure"],
+            )?;
+            c.need("paths")?;
+            Outputs {
+                paths: each(&c, "paths", output)?,
+                on_failure: c.get("on_failure").map_or(Ok(false), |c| c.truth())?,
+            }
+        }
+        None => Outputs {
+            paths: each(top, "outputs", output)?,
+            on_failure: false,
+        },
+    };
+    let trees = each(top, "trees", tree)?;
+    if trees.len() > limits::VOLUMES_MAX {
+        return Err(top
+            .need("trees")?
+            .error(format!("at most {}", limits::VOLUMES_MAX)));
+    }
+    Ok(Project {
+        trees,
+        outputs,
+        repeat: top
+            .get("repeat")
+            .map_or(Ok(0), |c| c.count(1, limits::REPEAT_MAX))?,
+    })
+}
+
+fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
+    let path = match c.scalar("a path or pattern", limits::PATH_MAX)? {
+        "." | "./" => "*".to_owned(),
+        text => {
+            paths::clean(text.strip_prefix("/work/").unwrap_or(text)).map_err(|why| c.error(why))?
+        }
+    };
+    let whole = format!("{TASK_DIR}/{path}/");
+    let mut places = attached
+        .paths
+        .iter()
+        .map(|v| &v.at)
+        .chain(attached.volumes.iter().map(|v| &v.at));
+    match places.find(|at| whole.starts_with(&format!("{at}/"))) {
+        Some(at) => Err(c.error(format!("{} is in the volume at {at}, which all tasks share and which keeps it: leave out one of them", quoted(&path)))),
+        None => Ok(path),
+    }
+}
+
+fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
+    c.only(
+        "a table of at, sha256 and version",
+        &["at", "sha256", "version"],
+    )?;
+    let digest = |c: Cursor<'_>| match c.text("a SHA-256", 64)? {
+        text if is_digest(text) => Ok(text.to_owned()),
+        _ => Err(c.error("expected a SHA-256: 64 hexadecimal digits in lower case")),
+    };
+    let sha256 = digest(c.need("sha256")?)?;
+    let at = match c
+        .get("at")
+        .map(|at| at.text("a path", limits::PATH_MAX))
+        .transpose()?
+    {
+        None | Some(TASK_DIR) => TASK_DIR.to_owned(),
+        Some(at) => place(at).map_err(|why| c.error(why))?,
+    };
+    Ok(TreeSpec {
+        at,
+        version: c
+            .get("version")
+            .map_or_else(|| Ok(sha256.clone()), digest)?,
+        sha256,
+    })
+}
+
+pub(super) fn local(top: &Cursor<'_>) -> Result<Local, SpecError> {
+    let folder = |c: &Cursor<'_>| {
+        match c.request {
+        true => Err(c.error("the server cannot read folders of your machine: upload their files to /contents, and name them in `trees`")),
+        false => Ok(c.scalar("a folder", limits::PATH_MAX)?.to_owned()),
+    }
+    };
+    Ok(Local {
+        project: top.get("project").map(|c| folder(&c)).transpose()?,
+        python: top.get("python").map(|c| folder(&c)).transpose()?,
+        environments: each(top, "environments", folder)?,
+        uploads: Vec::new(),
+    })
+}

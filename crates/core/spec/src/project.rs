@@ -1,0 +1,216 @@
+//! Folders that go to a job's tasks by content, and the files that come back.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prism_types::{TimeMs, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::contents::digest;
+use crate::error::quoted;
+use crate::limits;
+
+/// What a job has of that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Project {
+    /// Folders that were uploaded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub trees: Vec<TreeSpec>,
+    /// What is kept of each task's working directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outputs: Outputs,
+    /// With how many seeds everything runs; 0 for no seed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub repeat: u32,
+}
+
+/// An uploaded folder. At the working directory tasks can change it, each for itself; elsewhere it is read-only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TreeSpec {
+    /// Where it is seen.
+    pub at: String,
+    /// Of its [`Manifest`].
+    pub sha256: String,
+    /// [`Manifest::version`]: results of trees that have the same can be compared.
+    pub version: String,
+}
+
+/// Which files are kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Outputs {
+    /// Files, folders and patterns beneath the working directory.
+    pub paths: Vec<String>,
+    /// Also those of a task that failed.
+    pub on_failure: bool,
+}
+
+/// What a file names on the machine that submits it; the client makes trees or volumes of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Local {
+    /// `project`
+    pub project: Option<String>,
+    /// `python`
+    pub python: Option<String>,
+    /// `environments`
+    pub environments: Vec<String>,
+    /// The folder that each tree is read from, and what is in it.
+    pub uploads: Vec<(String, Arc<Manifest>)>,
+}
+
+/// The files of a folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// In the order of their paths. Folders that hold something need none.
+    pub entries: Vec<ManifestEntry>,
+    /// Of outputs: what was asked for and not written.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing: Vec<String>,
+    /// Of outputs: why something was not kept.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub refused: Vec<String>,
+}
+
+/// A file, a symbolic link, or with neither content nor target a folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ManifestEntry {
+    /// Relative.
+    pub path: String,
+    /// Of a file's content.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sha256: Option<String>,
+    /// In bytes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub size: u64,
+    /// Whether it may be run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub executable: bool,
+    /// Build tools and Python's caches go by it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub modified: TimeMs,
+    /// Where a link leads.
+    #[serde(skip_serializing_if = "is_default")]
+    pub link: Option<String>,
+}
+
+/// Whether a text is a SHA-256 in hexadecimal.
+pub fn is_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Whether a path is relative, and stays beneath its folder.
+pub fn is_beneath(path: &str) -> bool {
+    !path.contains('\0')
+        && path
+            .split('/')
+            .all(|part| !matches!(part, "" | "." | "..") && part.len() < 256)
+}
+
+impl Manifest {
+    /// Reads one that may be anybody's. Its entries can be made in their order without ever going through a link.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let manifest: Self =
+            serde_json::from_slice(bytes).map_err(|e| format!("it is no list of files: {e}"))?;
+        if manifest.entries.len() > limits::TREE_FILES_MAX {
+            return Err(format!("it has more than {} files", limits::TREE_FILES_MAX));
+        }
+        let (mut leaves, mut last) = (BTreeSet::new(), "");
+        for entry in &manifest.entries {
+            let path = entry.path.as_str();
+            let why = if !is_beneath(path) || path.len() > limits::PATH_MAX {
+                "is no path beneath its folder"
+            } else if path <= last {
+                "is there twice, or out of order"
+            } else if path
+                .match_indices('/')
+                .any(|(at, _)| leaves.contains(&path[..at]))
+            {
+                "lies beneath a file or link"
+            } else if entry
+                .sha256
+                .as_ref()
+                .is_some_and(|sha| !is_digest(sha) || entry.link.is_some())
+            {
+                "has no proper digest"
+            } else {
+                leaves.extend((entry.sha256.is_some() || entry.link.is_some()).then_some(path));
+                last = path;
+                continue;
+            };
+            return Err(format!("{} {why}", quoted(path)));
+        }
+        Ok(manifest)
+    }
+
+    /// As it is sent and kept.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("it has only texts and numbers")
+    }
+
+    /// Each file with its digest.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &ManifestEntry)> {
+        self.entries
+            .iter()
+            .filter_map(|entry| Some((entry.sha256.as_deref()?, entry)))
+    }
+
+    /// A digest of what programs compute with: without times, empty folders and Python's caches.
+    pub fn version(&self) -> String {
+        let counted = self.entries.iter().filter(|e| {
+            !e.path.contains("__pycache__") && (e.sha256.is_some() || e.link.is_some())
+        });
+        let counted: Vec<_> = counted
+            .map(|e| (&e.path, &e.sha256, &e.link, e.executable))
+            .collect();
+        digest(&serde_json::to_vec(&counted).expect("it has only texts"))
+    }
+
+    /// It as a tree that is seen at a place.
+    pub fn tree_at(&self, at: &str) -> TreeSpec {
+        TreeSpec {
+            at: at.to_owned(),
+            sha256: digest(&self.to_bytes()),
+            version: self.version(),
+        }
+    }
+}
+
+impl Project {
+    /// The place and version of each tree.
+    pub fn versions(&self) -> Vec<(&str, &str)> {
+        self.trees
+            .iter()
+            .map(|tree| (&*tree.at, &*tree.version))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_that_leads_out_of_its_folder_is_refused() {
+        for entries in [
+            r#"{"path":"../a"}"#,
+            r#"{"path":"/a"}"#,
+            r#"{"path":"a","link":"/etc"},{"path":"a.b"},{"path":"a/b"}"#,
+            r#"{"path":"a/b"},{"path":"a","link":"/etc"}"#,
+            r#"{"path":"a","sha256":"../../key"}"#,
+        ] {
+            assert!(
+                Manifest::parse(format!(r#"{{"entries":[{entries}]}}"#).as_bytes()).is_err(),
+                "{entries}"
+            );
+        }
+        assert!(
+            Manifest::parse(br#"{"entries":[{"path":"a"},{"path":"a/b","link":"/etc"}]}"#).is_ok()
+        );
+    }
+}

@@ -1,0 +1,31 @@
+//! Secrets as the state has them: sealed, with a key that is not in it.
+
+use prism_types::{Name, TimeMs};
+use serde::{Deserialize, Serialize};
+
+use crate::State;
+
+/// `secrets/NAMESPACE/NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretRecord {
+    /// Whose it is.
+    pub namespace: Name,
+    /// Unique there.
+    pub name: String,
+    /// Its value, as `prism-secrets` has sealed it.
+    pub sealed: Vec<u8>,
+    /// When it was set last.
+    pub updated: TimeMs,
+}
+
+impl State {
+    /// A secret.
+    pub fn secret(&self, namespace: &Name, name: &str) -> Option<&SecretRecord> {
+        self.secrets.get(&(namespace.clone(), name.to_owned()))
+    }
+
+    /// All, by namespace and name.
+    pub fn secrets(&self) -> impl Iterator<Item = &SecretRecord> {
+        self.secrets.values()
+    }
+}

@@ -1,0 +1,260 @@
+//! Where a run may connect to, and what it publishes.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+use crate::IpRange;
+
+/// What `internet` leaves out: private, local and reserved ranges, those that embed an IPv4 address, and Azure's host agent.
+static PRIVATE: LazyLock<Vec<IpRange>> = LazyLock::new(|| {
+    let all = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 168.63.129.16 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 192.168.0.0/16 \
+               198.18.0.0/15 224.0.0.0/3 ::/3 2001::/32 2002::/16 4000::/2 8000::/1";
+    all.split(' ')
+        .map(|range| range.parse().expect("these are ranges"))
+        .collect()
+});
+
+/// Whether an address is not one of the internet.
+pub fn is_private(address: IpAddr) -> bool {
+    PRIVATE.iter().any(|range| range.contains(address))
+}
+
+/// What a rule opens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// Every public address but the host's own.
+    Internet,
+    /// These addresses, whatever they are.
+    Range(IpRange),
+    /// A host name in lower case; after `*.`, all beneath it.
+    Name(String),
+}
+
+/// One entry of `network`: `internet`, `pypi.org`, `*.example.com:443`, `10.0.0.0/8:8000-8100`, `[fd00::1]:22`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct EgressRule {
+    /// Where to.
+    pub to: Destination,
+    /// Only these ports.
+    pub ports: Option<RangeInclusive<u16>>,
+}
+
+impl EgressRule {
+    /// Whether it is for this port.
+    pub fn has_port(&self, port: u16) -> bool {
+        self.ports
+            .as_ref()
+            .is_none_or(|ports| ports.contains(&port))
+    }
+
+    /// Whether it names this host, which is in lower case.
+    pub fn has_name(&self, host: &str) -> bool {
+        let Destination::Name(name) = &self.to else {
+            return false;
+        };
+        name.strip_prefix('*')
+            .map_or(name == host, |suffix| host.ends_with(suffix))
+    }
+
+    /// Whether it opens something that `internet` leaves out.
+    pub fn opens_private(&self) -> bool {
+        matches!(&self.to, Destination::Range(range) if PRIVATE.iter().any(|private| private.overlaps(range)))
+    }
+}
+
+fn port(text: &str) -> Result<u16, String> {
+    text.parse()
+        .ok()
+        .filter(|port| *port > 0)
+        .ok_or_else(|| format!("{text:?} is no port: expected 1 to 65535"))
+}
+
+fn destination(host: &str) -> Result<Destination, String> {
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        (1..64).contains(&label.len())
+            && label
+                .bytes()
+                .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+    };
+    let range = |text: &str| {
+        text.parse()
+            .map(Destination::Range)
+            .map_err(|e| e.to_string())
+    };
+    match host.as_str() {
+        "internet" | "*" | "0.0.0.0/0" | "::/0" => Ok(Destination::Internet),
+        "localhost" | HOST_NAME => range("127.0.0.1"),
+        "none" | "host" | "bridge" | "all" | "true" | "false" => Err(format!(
+            "{host} is no host: expected none alone, internet, or names and ranges; `isolation: none` has the machine's own network"
+        )),
+        _ if host.contains(':')
+            || host
+                .bytes()
+                .all(|b| b.is_ascii_digit() || b"./".contains(&b)) =>
+        {
+            range(&host)
+        }
+        _ if host
+            .strip_prefix("*.")
+            .unwrap_or(&host)
+            .split('.')
+            .all(is_label) =>
+        {
+            Ok(Destination::Name(host))
+        }
+        _ => Err(format!(
+            "{host:?} is no host: expected a name such as pypi.org or *.example.com, or a range such as 10.0.0.0/8"
+        )),
+    }
+}
+
+/// What a run calls the loopback of its host.
+pub const HOST_NAME: &str = "host.prism.internal";
+
+impl FromStr for EgressRule {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.contains("://") {
+            return Err(format!(
+                "{text:?} is a URL: expected its host, or HOST:PORT"
+            ));
+        }
+        let has_ports = |(host, _): &(&str, &str)| {
+            host.ends_with(']') || host.contains('/') || !host.contains(':')
+        };
+        let (host, ports) = match text.rsplit_once(':').filter(has_ports) {
+            Some((host, ports)) => {
+                let (low, high) = ports.split_once('-').unwrap_or((ports, ports));
+                (host, Some(port(low)?..=port(high)?))
+            }
+            None => (text, None),
+        };
+        if ports.as_ref().is_some_and(RangeInclusive::is_empty) {
+            return Err(format!("{text:?} has its higher port first"));
+        }
+        Ok(Self {
+            to: destination(host.trim_matches(['[', ']']))?,
+            ports,
+        })
+    }
+}
+
+impl fmt::Display for EgressRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let host = match &self.to {
+            Destination::Internet => "internet".to_owned(),
+            Destination::Range(range) => range.to_string(),
+            Destination::Name(name) => name.clone(),
+        };
+        let Some(ports) = &self.ports else {
+            return f.write_str(&host);
+        };
+        let host = if host.contains(':') {
+            format!("[{host}]")
+        } else {
+            host
+        };
+        match (ports.start(), ports.end()) {
+            (low, high) if low == high => write!(f, "{host}:{low}"),
+            (low, high) => write!(f, "{host}:{low}-{high}"),
+        }
+    }
+}
+
+/// A TCP port of a run at an address of its node: `8080`, `9000:80`, `0.0.0.0:9000:80`. Loopback unless said.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct PublishedPort {
+    /// On the node.
+    pub outside: SocketAddr,
+    /// In the run.
+    pub inside: u16,
+}
+
+impl FromStr for PublishedPort {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.strip_suffix("/tcp").unwrap_or(text);
+        let (outside, inside) = text.rsplit_once(':').unwrap_or((text, text));
+        let outside = match text.parse().or_else(|_| outside.parse::<SocketAddr>()) {
+            Ok(address) if address.port() > 0 => address,
+            _ => (Ipv4Addr::LOCALHOST, port(outside)?).into(),
+        };
+        Ok(Self {
+            outside,
+            inside: port(inside)?,
+        })
+    }
+}
+
+impl fmt::Display for PublishedPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.outside, self.inside)
+    }
+}
+
+macro_rules! as_text {
+    ($($name:ident),+) => { $(
+        impl TryFrom<String> for $name {
+            type Error = String;
+
+            fn try_from(text: String) -> Result<Self, String> {
+                text.parse()
+            }
+        }
+
+        impl From<$name> for String {
+            fn from(value: $name) -> Self {
+                value.to_string()
+            }
+        }
+    )+ };
+}
+
+as_text!(EgressRule, PublishedPort);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_come_back_and_say_whether_they_open_private_addresses() {
+        let public = "internet:443 PyPI.org. *.a.b:1-9 0.0.0.0/0 203.0.113.0/24:80 [2001:db8::1]:22 2001:db8::/32";
+        let private = "localhost:5432 8.0.0.0/6 169.254.169.254 fd00::/8:80 64:ff9b::a00:1 ::1";
+        for (all, opens) in [(public, false), (private, true)] {
+            for text in all.split(' ') {
+                let rule: EgressRule = text.parse().unwrap();
+                assert_eq!(rule.opens_private(), opens, "{text}");
+                assert_eq!(rule.to_string().parse(), Ok(rule));
+            }
+        }
+        for text in [
+            "",
+            "https://a.b",
+            "a.b/c",
+            "a:0",
+            "a:9-1",
+            "a*.b",
+            "1.2.3",
+            "host",
+        ] {
+            assert!(text.parse::<EgressRule>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_star_stands_for_whole_labels() {
+        let rule: EgressRule = "*.example.com".parse().unwrap();
+        assert!(rule.has_name("a.b.example.com"));
+        assert!(!rule.has_name("badexample.com") && !rule.has_name("example.com"));
+    }
+}

@@ -1,0 +1,85 @@
+//! Parts of positional records that are written in another way than the rest.
+
+use std::ops::{Deref, DerefMut};
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// A part with named fields, so that it can gain some: JSON within a positional record, and one byte while it is the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Keyed<T>(pub T);
+
+/// A part that a positional record leaves out, for one that is nested in others and cannot grow. Whoever writes the outermost record keeps it
+/// elsewhere. Formats with names have it in its place.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Detached<T>(pub T);
+
+/// Whether a value says nothing.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl<T: Serialize + Default + PartialEq> Serialize for Keyed<T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        if to.is_human_readable() {
+            self.0.serialize(to)
+        } else if is_default(&self.0) {
+            to.serialize_str("")
+        } else {
+            to.serialize_str(&serde_json::to_string(&self.0).map_err(S::Error::custom)?)
+        }
+    }
+}
+
+impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Keyed<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        if from.is_human_readable() {
+            return T::deserialize(from).map(Self);
+        }
+        match String::deserialize(from)?.as_str() {
+            "" => Ok(Self::default()),
+            text => serde_json::from_str(text)
+                .map(Self)
+                .map_err(D::Error::custom),
+        }
+    }
+}
+
+impl<T: Serialize> Serialize for Detached<T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match to.is_human_readable() {
+            true => self.0.serialize(to),
+            false => to.serialize_unit(),
+        }
+    }
+}
+
+impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Detached<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        match from.is_human_readable() {
+            true => T::deserialize(from).map(Self),
+            false => <()>::deserialize(from).map(|()| Self::default()),
+        }
+    }
+}
+
+macro_rules! transparent {
+    ($($name:ident),+) => { $(
+        impl<T> Deref for $name<T> {
+            type Target = T;
+
+            fn deref(&self) -> &T {
+                &self.0
+            }
+        }
+
+        impl<T> DerefMut for $name<T> {
+            fn deref_mut(&mut self) -> &mut T {
+                &mut self.0
+            }
+        }
+    )+ };
+}
+
+transparent!(Keyed, Detached);

@@ -1,0 +1,35 @@
+//! What a node offers beyond processors, memory and disk. It tells that as labels beneath [`PREFIX`], which servers of any version keep.
+
+use crate::{Labels, MilliGpu, Name};
+
+/// What these labels begin with. Only a node's worker sets them.
+pub const PREFIX: &str = "prism.offer/";
+
+/// Has the number of its GPUs.
+pub const GPUS: &str = "prism.offer/gpu";
+
+/// Of a folder that its operator offers: `ro` or `rw`.
+pub fn volume(name: &Name) -> String {
+    format!("{PREFIX}volume.{name}")
+}
+
+/// What those of managed volumes begin with; they are of a namespace, and not shown with the node.
+pub const MANAGED: &str = "prism.offer/managed.";
+
+/// Of a managed volume, by its key: its size.
+pub fn managed(key: &str) -> String {
+    format!("{MANAGED}{key}")
+}
+
+/// Of a device that its operator offers.
+pub fn device(name: &Name) -> String {
+    format!("{PREFIX}device.{name}")
+}
+
+/// The GPUs of a node with these labels.
+pub fn gpus(labels: &Labels) -> MilliGpu {
+    labels
+        .get(GPUS)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or_default()
+}

@@ -1,0 +1,139 @@
+//! The HTTP client for registries and buckets: the machine's trusted roots and proxy variables, and no wait without an end.
+
+use std::io::{self, Read};
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use base64::Engine;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::{Agent, Body};
+
+pub(crate) type Response = ureq::http::Response<Body>;
+
+static ROOTS: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
+    let found = rustls_native_certs::load_native_certs().certs;
+    found
+        .iter()
+        .map(|root| Certificate::from_der(root).to_owned())
+        .collect()
+});
+
+/// The roots that this machine trusts, in PEM.
+pub fn roots_pem() -> String {
+    let pem = |root: &Certificate<'_>| {
+        let lines: Vec<String> = root
+            .der()
+            .chunks(48)
+            .map(|part| base64::engine::general_purpose::STANDARD.encode(part))
+            .collect();
+        format!(
+            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+            lines.join("\n")
+        )
+    };
+    ROOTS.iter().map(pem).collect()
+}
+
+pub(crate) fn address_of(url: &url::Url) -> Option<IpAddr> {
+    match url.host()? {
+        url::Host::Domain(name) => (name == "localhost").then_some([127, 0, 0, 1].into()),
+        url::Host::Ipv4(address) => Some(address.into()),
+        url::Host::Ipv6(address) => Some(address.to_canonical()),
+    }
+}
+
+pub(crate) fn is_loopback(url: &url::Url) -> bool {
+    address_of(url).is_some_and(|address| address.is_loopback())
+}
+
+/// A client for a server, which trusts these roots too. It follows no redirect by itself.
+pub(crate) fn agent(server: &url::Url, mut roots: Vec<Certificate<'static>>) -> Agent {
+    roots.extend(ROOTS.iter().cloned());
+    let tls = TlsConfig::builder()
+        .root_certs(RootCerts::new_with_certs(&roots))
+        .unversioned_rustls_crypto_provider(
+            Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
+        );
+    let (short, long) = (Some(Duration::from_secs(8)), Some(Duration::from_secs(60)));
+    Agent::config_builder()
+        .tls_config(tls.build())
+        .proxy(ureq::Proxy::try_from_env().filter(|_| !is_loopback(server)))
+        .user_agent(concat!("prism/", env!("CARGO_PKG_VERSION")))
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_resolve(short)
+        .timeout_connect(short)
+        .timeout_per_read(long)
+        .timeout_per_write(long)
+        .build()
+        .into()
+}
+
+pub(crate) fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+/// A body of at most so many bytes.
+pub(crate) fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    response
+        .into_body()
+        .into_reader()
+        .take(most + 1)
+        .read_to_end(&mut bytes)?;
+    match bytes.len() as u64 > most {
+        true => Err(crate::files::invalid(format!(
+            "its answer has more than {most} bytes"
+        ))),
+        false => Ok(bytes),
+    }
+}
+
+/// An error for an answer that is no success, with the server's own words.
+pub(crate) fn success(response: Response) -> io::Result<Response> {
+    let status = response.status();
+    let kind = match status.as_u16() {
+        200..300 => return Ok(response),
+        401 | 403 => io::ErrorKind::PermissionDenied,
+        404 => io::ErrorKind::NotFound,
+        408 | 429 | 500.. => io::ErrorKind::Other,
+        _ => io::ErrorKind::InvalidData,
+    };
+    let text = String::from_utf8(body(response, 64 << 10).unwrap_or_default()).unwrap_or_default();
+    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let said = json["errors"][0]["message"]
+        .as_str()
+        .or_else(|| text.split_once("<Message>")?.1.split('<').next());
+    let said: String = said
+        .unwrap_or_default()
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(200)
+        .collect();
+    Err(io::Error::new(
+        kind,
+        format!("it answers {status}: {said}")
+            .trim_end_matches([':', ' '])
+            .to_owned(),
+    ))
+}
+
+/// Tries four times what may go well the next time.
+pub(crate) fn retrying<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    use io::ErrorKind::{ConnectionRefused, InvalidData, NotFound, PermissionDenied, StorageFull};
+    for pause in [100, 500, 2_000] {
+        match attempt() {
+            Err(e)
+                if !matches!(
+                    e.kind(),
+                    NotFound | PermissionDenied | InvalidData | StorageFull | ConnectionRefused
+                ) =>
+            {
+                std::thread::sleep(Duration::from_millis(pause))
+            }
+            done => return done,
+        }
+    }
+    attempt()
+}

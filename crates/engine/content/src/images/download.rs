@@ -1,0 +1,224 @@
+//! From a digest to an OCI layout on disk: each blob from the other nodes, or else from a registry.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use prism_spec::Piece;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::DOCUMENT_MAX;
+use crate::files::{invalid, link, private_dir};
+use crate::http::retrying;
+use crate::registry::{Repository, first_of};
+use crate::{Peers, Scope};
+
+const AT_ONCE: usize = 3;
+const INDEX_DEPTH_MAX: usize = 3;
+
+/// How far a pull is, in bytes. When they are equal it is being unpacked.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// Here.
+    pub done: AtomicU64,
+    /// Of all its blobs; 0 until that is known.
+    pub total: AtomicU64,
+}
+
+/// An index or a manifest.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Document {
+    manifests: Vec<Descriptor>,
+    config: Option<Descriptor>,
+    layers: Vec<Descriptor>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Descriptor {
+    digest: String,
+    size: u64,
+    #[serde(default)]
+    platform: Value,
+}
+
+impl Descriptor {
+    fn sha256(&self) -> &str {
+        self.digest.trim_start_matches("sha256:")
+    }
+
+    fn platform(&self) -> Option<String> {
+        Some(format!(
+            "{}/{}",
+            self.platform["os"].as_str()?,
+            self.platform["architecture"].as_str()?
+        ))
+    }
+}
+
+impl Document {
+    pub(super) fn parse(bytes: &[u8]) -> io::Result<Self> {
+        let read = serde_json::from_slice(bytes)
+            .ok()
+            .filter(|read: &Self| read.config.is_some() || !read.manifests.is_empty());
+        read.ok_or_else(|| {
+            invalid("the registry's answer is no manifest of OCI or of Docker's schema 2")
+        })
+    }
+
+    /// Of an index, the entry for this machine: that of the lowest variant.
+    pub(super) fn for_this_machine(&self) -> io::Result<Option<&Descriptor>> {
+        let ours = format!(
+            "linux/{}",
+            std::env::consts::ARCH
+                .replace("x86_64", "amd64")
+                .replace("aarch64", "arm64")
+        );
+        let fitting = self
+            .manifests
+            .iter()
+            .filter(|entry| entry.platform().is_none_or(|platform| platform == ours));
+        match fitting
+            .min_by_key(|entry| (entry.platform.is_null(), entry.platform["variant"].as_str()))
+        {
+            None if self.config.is_none() => {
+                let others: Vec<String> = self
+                    .manifests
+                    .iter()
+                    .filter_map(Descriptor::platform)
+                    .filter(|p| !p.contains("unknown"))
+                    .take(8)
+                    .collect();
+                Err(invalid(format!(
+                    "it is for {}, and the node is {ours}",
+                    others.join(", ")
+                )))
+            }
+            found => Ok(found),
+        }
+    }
+}
+
+pub(super) struct Download<'a> {
+    pub scope: &'a Scope,
+    pub repositories: Vec<Repository>,
+    pub peers: &'a dyn Peers,
+    pub progress: &'a Progress,
+}
+
+impl Download<'_> {
+    pub(super) fn layout(&self, top: &str, dir: &Path) -> io::Result<()> {
+        let (blobs, mut digest) = (dir.join("blobs/sha256"), top.to_owned());
+        private_dir(&blobs)?;
+        for _ in 0..INDEX_DEPTH_MAX {
+            let bytes = self.document(&digest)?;
+            link(&self.scope.object(&digest)?, &blobs.join(&digest))?;
+            let document = Document::parse(&bytes)?;
+            if let Some(entry) = document.for_this_machine()? {
+                digest = entry.sha256().to_owned();
+                continue;
+            }
+            self.blobs(&document, &blobs)?;
+            let entry = json!({"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{digest}"), "size": bytes.len()});
+            fs::write(dir.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
+            return fs::write(
+                dir.join("index.json"),
+                json!({"schemaVersion": 2, "manifests": [entry]}).to_string(),
+            );
+        }
+        Err(invalid("its indexes are too deep in each other"))
+    }
+
+    fn document(&self, digest: &str) -> io::Result<Vec<u8>> {
+        self.scope.object(digest)?;
+        self.scope
+            .document(digest, DOCUMENT_MAX, self.peers)
+            .or_else(|_| {
+                let (_, bytes) = first_of(&self.repositories, |repository| {
+                    retrying(|| repository.manifest(&format!("sha256:{digest}")))
+                })?;
+                self.scope
+                    .write(&[Piece::rest(digest, bytes.len() as u64, 0)], &bytes)?;
+                Ok(bytes)
+            })
+    }
+
+    fn blobs(&self, manifest: &Document, dir: &Path) -> io::Result<()> {
+        let all = manifest
+            .config
+            .iter()
+            .chain(&manifest.layers)
+            .map(|blob| (blob.sha256(), blob.size));
+        let all = Vec::from_iter(BTreeMap::from_iter(all));
+        let (mut total, mut missing) = (0_u64, 0_u64);
+        for (sha256, size) in &all {
+            total = total.saturating_add(*size);
+            missing = missing.saturating_add(
+                self.scope
+                    .missing_from(sha256)?
+                    .map_or(0, |from| size.saturating_sub(from)),
+            );
+        }
+        let disk = rustix::fs::statvfs(dir)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if missing > free / 2 {
+            return Err(invalid(format!(
+                "its size is {} MiB packed and more unpacked, and the node's disk has {} MiB free",
+                missing >> 20,
+                free >> 20
+            )));
+        }
+        self.progress.done.store(total - missing, Relaxed);
+        self.progress.total.store(total, Relaxed);
+        let next = AtomicUsize::new(0);
+        let work = || {
+            while let Some((sha256, size)) = all.get(next.fetch_add(1, Relaxed)) {
+                self.blob(sha256, *size)
+                    .inspect_err(|_| next.store(all.len(), Relaxed))?;
+                link(&self.scope.object(sha256)?, &dir.join(sha256))?;
+            }
+            Ok(())
+        };
+        std::thread::scope(|threads| {
+            let all = [(); AT_ONCE].map(|()| threads.spawn(work));
+            all.into_iter().try_for_each(|thread| {
+                thread
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            })
+        })
+    }
+
+    fn blob(&self, sha256: &str, size: u64) -> io::Result<()> {
+        let count = |data: &Vec<u8>| {
+            self.progress.done.fetch_add(data.len() as u64, Relaxed);
+        };
+        let from_registry = |repository: &Repository| {
+            let mut open = None;
+            self.scope.fetch([(sha256, size)], |batch| {
+                let mut data = Vec::new();
+                for piece in batch.iter().filter(|piece| piece.length > 0) {
+                    let mut body = open.take().map_or_else(|| repository.blob(sha256, piece.offset), Ok)?;
+                    let read = body.by_ref().take(piece.length).read_to_end(&mut data)? as u64;
+                    if read < piece.length || piece.offset + read == size && body.read(&mut [0])? > 0 {
+                        return Err(invalid(format!("what came for sha256:{sha256} has another size than the {size} bytes of its manifest")));
+                    }
+                    open = Some(body);
+                }
+                count(&data);
+                Ok(data)
+            })
+        };
+        let from_peers = self.scope.fetch([(sha256, size)], |batch| {
+            self.peers.read(batch).inspect(count)
+        });
+        from_peers.or_else(|_| {
+            first_of(&self.repositories, |repository| {
+                retrying(|| from_registry(repository))
+            })
+        })
+    }
+}

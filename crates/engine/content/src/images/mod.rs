@@ -1,0 +1,186 @@
+//! The images that a node has pulled: an OCI layout for each in `pulled/DIGEST`, whose `name` is there once it is unpacked and is linked to by
+//! whoever runs on it; and in `tags` what the registry said last of each name.
+
+mod download;
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub use download::Progress;
+use download::{Document, Download};
+
+use crate::files::{entries, link, lock, private_dir, replace, sha256_of, try_lock, unused_for};
+use crate::registry::first_of;
+use crate::{Peers, Reference, Registries, Scope, Store};
+
+/// The scope of all images' blobs; no namespace is called so.
+pub const IMAGES_SCOPE: &str = "_images";
+
+/// Largest manifest, as the distribution specification has it.
+pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
+
+/// Them.
+#[derive(Debug)]
+pub struct ImageCache {
+    scope: Scope,
+    registries: Registries,
+}
+
+impl ImageCache {
+    /// That of a store.
+    pub fn new(store: &Store, registries: Registries) -> Self {
+        Self {
+            scope: Scope(store.0.join(IMAGES_SCOPE)),
+            registries,
+        }
+    }
+
+    fn tag(&self, image: &Reference) -> io::Result<PathBuf> {
+        self.scope
+            .at("tags", &sha256_of(image.name().as_bytes())?.0)
+    }
+
+    /// The digest that a name has: as it is known here, unless it is not or the registry is to be asked `anew`.
+    ///
+    /// # Errors
+    /// What the registries say, or that the image is not for this platform.
+    pub fn resolve(&self, image: &Reference, anew: bool) -> io::Result<String> {
+        let tag = self.tag(image)?;
+        let known = image
+            .digest
+            .clone()
+            .or_else(|| fs::read_to_string(&tag).ok());
+        if let Some(digest) = known.filter(|digest| {
+            !anew
+                && self
+                    .scope
+                    .missing_from(digest)
+                    .is_ok_and(|from| from.is_none())
+        }) {
+            return Ok(digest);
+        }
+        let which = image
+            .digest
+            .as_ref()
+            .map_or(image.tag.clone(), |digest| format!("sha256:{digest}"));
+        let (digest, bytes) = first_of(&self.registries.repositories(image), |repository| {
+            repository.manifest(&which)
+        })?;
+        Document::parse(&bytes)?.for_this_machine()?;
+        self.scope.write(
+            &[prism_spec::Piece::rest(&digest, bytes.len() as u64, 0)],
+            &bytes,
+        )?;
+        if image.digest.is_none() {
+            replace(&tag, digest.as_bytes())?;
+        }
+        Ok(digest)
+    }
+
+    /// Gets an image by its digest and has its layout unpacked, unless it is here. It stays while there is a file `holder`. Answers whether it is new.
+    ///
+    /// # Errors
+    /// What the registries or `unpack` say; only checked blobs stay then, for a day.
+    pub fn pull(
+        &self,
+        image: &Reference,
+        holder: Option<&Path>,
+        (peers, progress): (&dyn Peers, &Progress),
+        unpack: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let digest = image.digest.as_deref().unwrap_or_default();
+        let dir = self.scope.at("pulled", digest)?;
+        let (_lock, name) = (lock(&dir)?, dir.join("name"));
+        let is_new = !name.exists();
+        if is_new {
+            let download = Download {
+                scope: &self.scope,
+                repositories: self.registries.repositories(image),
+                peers,
+                progress,
+            };
+            if let Err(e) = download.layout(digest, &dir).and_then(|()| unpack(&dir)) {
+                let _asked_anew_next_time = fs::remove_file(self.tag(image)?);
+                fs::remove_dir_all(&dir)?;
+                return Err(e);
+            }
+            replace(&name, image.name().as_bytes())?;
+        }
+        if let Some(holder) = holder {
+            holder.parent().map_or(Ok(()), private_dir)?;
+            link(&name, holder)?;
+        }
+        Ok(is_new)
+    }
+
+    /// Each as its name and digest.
+    pub fn list(&self) -> Vec<(String, String)> {
+        let all = entries(&self.scope.0.join("pulled"));
+        all.filter_map(|(digest, dir)| Some((fs::read_to_string(dir.join("name")).ok()?, digest)))
+            .collect()
+    }
+
+    /// The digests that a name means here; from now on the registry is asked about it again.
+    pub fn untag(&self, image: &Reference) -> Vec<String> {
+        let tag = self.tag(image).ok().filter(|_| image.digest.is_none());
+        let tagged = tag
+            .as_ref()
+            .and_then(|tag| fs::read_to_string(tag).ok())
+            .or(image.digest.clone());
+        let _none_there = tag.map(fs::remove_file);
+        let is_meant = |(name, digest): &(String, String)| {
+            Some(digest) == tagged.as_ref() || image.digest.is_none() && *name == image.name()
+        };
+        self.list()
+            .into_iter()
+            .filter(is_meant)
+            .map(|(_, digest)| digest)
+            .collect()
+    }
+
+    /// Removes one that nobody runs on, with what `unpack` has made of it.
+    ///
+    /// # Errors
+    /// `ResourceBusy`, or the disk's.
+    pub fn remove(
+        &self,
+        digest: &str,
+        remove_unpacked: &dyn Fn(&str) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let dir = self.scope.at("pulled", digest)?;
+        let Some(_lock) = try_lock(&dir).filter(|_| unused_for(&dir.join("name")).is_some()) else {
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "a job or sandbox uses it",
+            ));
+        };
+        fs::remove_file(dir.join("name"))?;
+        remove_unpacked(digest)?;
+        self.scope.release(&dir.join("blobs/sha256"));
+        fs::remove_dir_all(dir)
+    }
+
+    /// Removes those that were not used for longest, but not `newest`, until the blobs of the rest take at most so many bytes.
+    pub fn trim(&self, most: u64, newest: &str, remove_unpacked: &dyn Fn(&str) -> io::Result<()>) {
+        let pulled = self.scope.0.join("pulled");
+        let taken = || {
+            let blobs = entries(&pulled).flat_map(|(_, dir)| entries(&dir.join("blobs/sha256")));
+            std::collections::BTreeMap::from_iter(blobs)
+                .values()
+                .flat_map(fs::metadata)
+                .map(|meta| meta.len())
+                .sum::<u64>()
+        };
+        let others = entries(&pulled).filter(|(digest, _)| digest != newest);
+        let mut unused: Vec<_> = others
+            .filter_map(|(digest, dir)| Some((unused_for(&dir.join("name"))?, digest)))
+            .collect();
+        unused.sort();
+        while taken() > most
+            && let Some((_, digest)) = unused.pop()
+        {
+            let _in_use_by_now = self.remove(&digest, remove_unpacked);
+        }
+    }
+}

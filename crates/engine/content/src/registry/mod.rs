@@ -1,0 +1,237 @@
+//! OCI registries: what an image's name means, and where it is asked for.
+
+mod client;
+mod docker_config;
+
+use std::io;
+
+pub(crate) use client::Repository;
+use url::Url;
+
+use crate::files::invalid;
+
+const HUB: &str = "docker.io";
+
+/// `[REGISTRY/]REPOSITORY[:TAG][@sha256:DIGEST]`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reference {
+    registry: String,
+    repository: String,
+    pub(crate) tag: String,
+    /// In hexadecimal.
+    pub digest: Option<String>,
+}
+
+impl Reference {
+    /// Reads a name as Docker does.
+    ///
+    /// # Errors
+    /// When it is none.
+    pub fn parse(text: &str) -> io::Result<Self> {
+        let (name, digest) = text
+            .split_once("@sha256:")
+            .map_or((text, None), |(name, digest)| (name, Some(digest)));
+        let (name, tag) = name
+            .rsplit_once(':')
+            .filter(|(_, tag)| !tag.contains('/'))
+            .unwrap_or((name, "latest"));
+        let (registry, repository) = match name.split_once('/') {
+            Some(("index.docker.io" | "registry-1.docker.io", rest)) => (HUB, rest),
+            Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => (host, rest),
+            _ => (HUB, name),
+        };
+        let is_word = |part: &str| {
+            !part.is_empty()
+                && !part.starts_with('.')
+                && part
+                    .bytes()
+                    .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+        };
+        if !(registry
+            .split(':')
+            .chain(repository.split('/'))
+            .chain([tag])
+            .all(is_word)
+            && digest.is_none_or(prism_spec::is_digest))
+        {
+            return Err(invalid(
+                "expected a name such as python:3.12-slim or registry.example.com/team/app@sha256:…",
+            ));
+        }
+        let library = if registry == HUB && !repository.contains('/') {
+            "library/"
+        } else {
+            ""
+        };
+        Ok(Self {
+            registry: registry.to_ascii_lowercase(),
+            repository: format!("{library}{repository}"),
+            tag: tag.to_owned(),
+            digest: digest.map(str::to_owned),
+        })
+    }
+
+    /// In its usual spelling, with its tag and without a digest.
+    pub fn name(&self) -> String {
+        match self.registry == HUB
+            && !self
+                .repository
+                .split('/')
+                .next()
+                .is_some_and(|first| first.contains('.') || first == "localhost")
+        {
+            true => format!(
+                "{}:{}",
+                self.repository
+                    .strip_prefix("library/")
+                    .filter(|rest| !rest.contains('/'))
+                    .unwrap_or(&self.repository),
+                self.tag
+            ),
+            false => format!("{}/{}:{}", self.registry, self.repository, self.tag),
+        }
+    }
+}
+
+/// Which registries a node asks.
+#[derive(Clone, Debug, Default)]
+pub struct Registries {
+    /// Hosts, with or without a port; `*` for any.
+    allowed: Vec<String>,
+    mirrors: Vec<(String, Url)>,
+}
+
+impl Registries {
+    /// Only these, or any if there are none; and mirrors as `[REGISTRY=]URL`, which are asked first.
+    ///
+    /// # Errors
+    /// Which mirror is none.
+    pub fn new(allowed: &[String], mirrors: &[String]) -> Result<Self, String> {
+        let mirror = |text: &String| {
+            let (registry, url) = text.split_once('=').unwrap_or((HUB, text));
+            let url = Url::parse(url)
+                .ok()
+                .filter(|url| matches!(url.scheme(), "http" | "https"));
+            url.map(|url| (registry.to_owned(), url)).ok_or_else(|| {
+                format!("{text:?} is no mirror: expected https://HOST, or REGISTRY=https://HOST")
+            })
+        };
+        let mut mirrors = mirrors.iter().map(mirror).collect::<Result<Vec<_>, _>>()?;
+        if allowed.is_empty() {
+            mirrors.extend(docker_config::mirrors().iter().flat_map(mirror));
+        }
+        Ok(Self {
+            allowed: if allowed.is_empty() {
+                vec!["*".to_owned()]
+            } else {
+                allowed.to_vec()
+            },
+            mirrors,
+        })
+    }
+
+    /// Where an image is asked for, in order.
+    pub(crate) fn repositories(&self, image: &Reference) -> Vec<Repository> {
+        let registry = image.registry.as_str();
+        let mut urls: Vec<Url> = self
+            .mirrors
+            .iter()
+            .filter(|(of, _)| of == registry)
+            .map(|(_, url)| url.clone())
+            .collect();
+        if self
+            .allowed
+            .iter()
+            .any(|host| host == "*" || host == registry || registry.split(':').next() == Some(host))
+        {
+            let host = if registry == HUB {
+                "registry-1.docker.io"
+            } else {
+                registry
+            };
+            urls.extend(
+                Url::parse(&format!("http://{host}"))
+                    .ok()
+                    .filter(crate::http::is_loopback),
+            );
+            urls.extend(Url::parse(&format!("https://{host}")));
+        }
+        urls.into_iter()
+            .map(|url| Repository::new(url, &image.repository))
+            .collect()
+    }
+}
+
+/// What the first of them answers, or what each has said.
+pub(crate) fn first_of<T>(
+    all: &[Repository],
+    ask: impl Fn(&Repository) -> io::Result<T>,
+) -> io::Result<T> {
+    let mut said: Vec<(&str, io::Error)> = Vec::new();
+    for repository in all {
+        match ask(repository) {
+            Ok(answer) => return Ok(answer),
+            // One on loopback is tried without and with TLS, and answers 400 to the first if it wants the second.
+            Err(_)
+                if said.iter().any(|(host, e)| {
+                    *host == repository.host() && !e.to_string().contains(" 400 ")
+                }) => {}
+            Err(e) => said.push((repository.host(), e)),
+        }
+    }
+    let said: Vec<String> = said
+        .iter()
+        .map(|(host, e)| format!("{host}: {e}"))
+        .collect();
+    Err(io::Error::other(match said.is_empty() {
+        true => {
+            "its registry is not among those that the node may ask (prismd --registries)".to_owned()
+        }
+        false => said.join("; "),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_mean_what_they_mean_to_docker() {
+        for (text, registry, repository, name) in [
+            (
+                "python:3.12-slim",
+                HUB,
+                "library/python",
+                "python:3.12-slim",
+            ),
+            (
+                "docker.io/library/debian",
+                HUB,
+                "library/debian",
+                "debian:latest",
+            ),
+            ("team/app", HUB, "team/app", "team/app:latest"),
+            (
+                "docker.io/a.example/b",
+                HUB,
+                "a.example/b",
+                "docker.io/a.example/b:latest",
+            ),
+            (
+                "localhost:5000/a/b",
+                "localhost:5000",
+                "a/b",
+                "localhost:5000/a/b:latest",
+            ),
+        ] {
+            let read = Reference::parse(text).unwrap();
+            assert_eq!(
+                (&*read.registry, &*read.repository, &*read.name()),
+                (registry, repository, name)
+            );
+        }
+        for text in ["", "a/../b", "a@sha256:12", "u@a.example/b", "a?b"] {
+            assert!(Reference::parse(text).is_err(), "{text}");
+        }
+    }
+}

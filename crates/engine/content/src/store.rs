@@ -1,0 +1,288 @@
+//! The contents of a node: `SCOPE/objects/SHA256`, and `SCOPE/partial/SHA256` until one is whole and checked.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use prism_spec::{BATCH_BYTES, Piece, is_digest};
+
+use crate::files::{entries, invalid, link, lock, private_dir, sha256_of, unused_for};
+
+/// So long what nobody needs is kept, for the next submission.
+pub(crate) const KEPT_UNUSED: Duration = Duration::from_secs(24 * 3_600);
+const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+/// Of a content that no tree has given a mode and a time.
+pub(crate) const UNTOUCHED: u32 = 0o600;
+/// From so many files on, one sync of the file system is quicker than one of each.
+pub(crate) const MANY: usize = 32;
+
+/// The other nodes, for one scope.
+pub trait Peers: Sync {
+    /// The size of a content.
+    ///
+    /// # Errors
+    /// When none has it.
+    fn size(&self, sha256: &str) -> io::Result<u64>;
+
+    /// The bytes of a batch.
+    ///
+    /// # Errors
+    /// When none has all of it.
+    fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>>;
+}
+
+/// All scopes.
+#[derive(Clone, Debug)]
+pub struct Store(pub PathBuf);
+
+/// The contents of one namespace. To know a digest gives nobody the file of another.
+#[derive(Clone, Debug)]
+pub struct Scope(pub(crate) PathBuf);
+
+impl Store {
+    /// A scope by its name.
+    ///
+    /// # Errors
+    /// When it is no name.
+    pub fn scope(&self, name: &str) -> io::Result<Scope> {
+        match name.is_empty() || name.contains(['/', '.']) {
+            true => Err(invalid("no such namespace")),
+            false => Ok(Scope(self.0.join(name))),
+        }
+    }
+
+    /// Removes what nobody has needed for a day, unless that was done lately. What cannot be removed waits for the next time.
+    pub fn sweep(&self) {
+        let stamp = self.0.join(".swept");
+        if unused_for(&stamp).is_some_and(|age| age < SWEEP_EVERY)
+            || fs::write(&stamp, "\n").is_err()
+        {
+            return;
+        }
+        for (_, dir) in entries(&self.0) {
+            Scope(dir.clone()).sweep_trees();
+            for (_, path) in entries(&dir.join("objects")).chain(entries(&dir.join("partial"))) {
+                if unused_for(&path) > Some(KEPT_UNUSED) {
+                    let _ = fs::remove_file(path);
+                }
+            }
+        }
+    }
+}
+
+impl Scope {
+    pub(crate) fn at(&self, part: &str, sha256: &str) -> io::Result<PathBuf> {
+        match is_digest(sha256) {
+            true => Ok(self.0.join(part).join(sha256)),
+            false => Err(invalid("a digest has 64 hexadecimal digits in lower case")),
+        }
+    }
+
+    /// Where a content is when it is whole.
+    ///
+    /// # Errors
+    /// When it is no digest.
+    pub fn object(&self, sha256: &str) -> io::Result<PathBuf> {
+        self.at("objects", sha256)
+    }
+
+    /// From which byte on a content is missing. One that is whole is kept for another day.
+    ///
+    /// # Errors
+    /// When it is no digest.
+    pub fn missing_from(&self, sha256: &str) -> io::Result<Option<u64>> {
+        // Changes nothing but the time that its age counts from.
+        if std::os::unix::fs::chown(self.object(sha256)?, None, None).is_ok() {
+            return Ok(None);
+        }
+        Ok(Some(
+            fs::metadata(self.at("partial", sha256)?).map_or(0, |meta| meta.len()),
+        ))
+    }
+
+    /// Takes a batch. Several may send the same content at once, and a piece may come twice.
+    ///
+    /// # Errors
+    /// `InvalidData` for a piece beyond what has come, and for a content that is not what its digest says, which is dropped.
+    pub fn write(&self, batch: &[Piece], mut data: &[u8]) -> io::Result<()> {
+        if Piece::checked_length(batch) != Some(data.len() as u64) {
+            return Err(invalid("the pieces and their bytes do not agree"));
+        }
+        private_dir(&self.0.join("objects"))?;
+        let held = lock(&self.0.join("partial"))?;
+        let mut whole = BTreeMap::new();
+        for piece in batch {
+            let (sha256, bytes) = (
+                &piece.sha256,
+                data.split_off(..piece.length as usize).unwrap_or_default(),
+            );
+            let Some(has) = self
+                .missing_from(sha256)?
+                .filter(|_| !whole.contains_key(sha256))
+            else {
+                continue;
+            };
+            if piece.offset > has {
+                return Err(invalid(format!(
+                    "{has} bytes of {sha256} have come, and this piece begins at {}",
+                    piece.offset
+                )));
+            }
+            let path = self.at("partial", sha256)?;
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(UNTOUCHED)
+                .open(&path)?;
+            file.write_all_at(bytes, piece.offset)?;
+            if piece.offset + piece.length == piece.size {
+                if sha256_of(&file)?.0 != *sha256 {
+                    fs::remove_file(&path)?;
+                    return Err(invalid(format!(
+                        "what came for sha256:{sha256} has another digest"
+                    )));
+                }
+                whole.insert(sha256, path);
+            }
+        }
+        match whole.len() {
+            0..MANY => whole
+                .values()
+                .try_for_each(|path| File::open(path)?.sync_all())?,
+            _ => rustix::fs::syncfs(&held)?,
+        }
+        whole
+            .into_iter()
+            .try_for_each(|(sha256, path)| fs::rename(path, self.object(sha256)?))
+    }
+
+    /// The bytes of a batch.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>> {
+        let length = Piece::checked_length(batch).filter(|length| *length <= BATCH_BYTES);
+        let mut data = Vec::with_capacity(length.ok_or_else(|| invalid("no such batch"))? as usize);
+        for piece in batch {
+            let mut file = File::open(self.object(&piece.sha256)?)?;
+            file.seek(SeekFrom::Start(piece.offset))?;
+            file.take(piece.length).read_to_end(&mut data)?;
+        }
+        Ok(data)
+    }
+
+    /// Gets what it lacks of these contents, each with its size.
+    pub(crate) fn fetch<'a>(
+        &self,
+        wanted: impl IntoIterator<Item = (&'a str, u64)>,
+        mut read: impl FnMut(&[Piece]) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
+        let mut missing = Vec::new();
+        for (sha256, size) in BTreeMap::from_iter(wanted) {
+            missing.extend(
+                self.missing_from(sha256)?
+                    .map(|from| Piece::rest(sha256, size, from)),
+            );
+        }
+        Piece::batches(missing).try_for_each(|batch| self.write(&batch, &read(&batch)?))
+    }
+
+    /// A content of at most so many bytes, from here or from the others.
+    pub(crate) fn document(
+        &self,
+        sha256: &str,
+        most: u64,
+        peers: &dyn Peers,
+    ) -> io::Result<Vec<u8>> {
+        let path = self.object(sha256)?;
+        let size = fs::metadata(&path)
+            .map(|meta| meta.len())
+            .or_else(|_| peers.size(sha256))?;
+        if size > most {
+            return Err(invalid(format!(
+                "{sha256} has {size} bytes; at most {most}"
+            )));
+        }
+        self.fetch([(sha256, size)], |batch| peers.read(batch))?;
+        fs::read(path)
+    }
+
+    /// Keeps a file that nobody writes any more, with a link in the folder `holder`. Answers its digest and size.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn adopt(&self, path: &Path, holder: &Path) -> io::Result<(String, u64)> {
+        let mut file = File::open(path)?;
+        let (sha256, size) = sha256_of(&file)?;
+        let (object, held, meta) = (
+            self.object(&sha256)?,
+            holder.join(&sha256),
+            file.metadata()?,
+        );
+        if object.exists() && link(&object, &held).is_ok() {
+            return Ok((sha256, size));
+        }
+        private_dir(&self.0.join("objects"))?;
+        // What has another name could be changed through that.
+        let copy;
+        let source = if meta.nlink() == 1 && meta.uid() == rustix::process::geteuid().as_raw() {
+            file.set_permissions(fs::Permissions::from_mode(UNTOUCHED))?;
+            path
+        } else {
+            copy = tempfile::NamedTempFile::new_in(holder)?;
+            file.rewind()?;
+            io::copy(&mut file, &mut copy.as_file())?;
+            copy.path()
+        };
+        File::open(source)?.sync_all()?;
+        link(source, &object)?;
+        link(&object, &held)?;
+        Ok((sha256, size))
+    }
+
+    /// Removes the links in a folder, and the contents that nobody else needs.
+    pub fn release(&self, holder: &Path) {
+        for (sha256, held) in entries(holder) {
+            let _ = fs::remove_file(held);
+            if let Some(object) = self
+                .object(&sha256)
+                .ok()
+                .filter(|object| unused_for(object).is_some())
+            {
+                let _goes_with_the_next_sweep = fs::remove_file(object);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upload_goes_on_where_it_ended_and_a_false_one_leaves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let scope = Store(dir.path().into()).scope("a").unwrap();
+        let (sha, size) = sha256_of(&b"abcdef"[..]).unwrap();
+        let (first, rest) = (
+            [Piece {
+                length: 2,
+                ..Piece::rest(&sha, size, 0)
+            }],
+            [Piece::rest(&sha, size, 2)],
+        );
+        assert!(scope.write(&rest, b"cdef").is_err());
+        for (end, left) in [(b"cdeX", Some(0)), (b"cdef", None)] {
+            scope.write(&first, b"ab").unwrap();
+            assert_eq!(scope.missing_from(&sha).unwrap(), Some(2));
+            assert_eq!(scope.write(&rest, end).is_ok(), left.is_none());
+            assert_eq!(scope.missing_from(&sha).unwrap(), left);
+        }
+        assert_eq!(scope.read(&rest).unwrap(), b"cdef");
+    }
+}

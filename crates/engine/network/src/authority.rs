@@ -1,0 +1,74 @@
+//! TLS on both sides of a connection that gets a credential. The authority is one job's or sandbox's own, and only that trusts it.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::Arc;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::settings::{KEY, ROOTS};
+
+pub(crate) type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+pub(crate) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// To real servers.
+    pub connector: TlsConnector,
+}
+
+fn root() -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "Prism relay");
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+/// A key and its certificate, in PEM.
+pub(crate) fn generate() -> Result<(String, String), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    Ok((key.serialize_pem(), root().self_signed(&key)?.pem()))
+}
+
+impl Authority {
+    pub(crate) fn read(dir: &Path) -> Fallible<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            CertificateDer::pem_file_iter(dir.join(ROOTS))?.map_while(Result::ok),
+        );
+        let client = ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let key = KeyPair::from_pem(&std::fs::read_to_string(dir.join(KEY))?)?;
+        Ok(Self {
+            issuer: Issuer::new(root(), key),
+            connector: Arc::new(client).into(),
+        })
+    }
+
+    /// Stands in for a host.
+    pub(crate) fn acceptor(&self, host: &str) -> Fallible<TlsAcceptor> {
+        let (mut params, key) = (
+            CertificateParams::new([host.to_owned()])?,
+            KeyPair::generate()?,
+        );
+        // Python asks for it since 3.13.
+        params.use_authority_key_identifier_extension = true;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        let chain = vec![params.signed_by(&key, &self.issuer)?.der().clone()];
+        let mut server = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(chain, PrivatePkcs8KeyDer::from(key.serialize_der()).into())?;
+        server.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Arc::new(server).into())
+    }
+}

@@ -1,0 +1,123 @@
+//! HTTP/1 between a run and one server: each request is checked for its host, and gets that host's credentials.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+use http_body_util::{Either, Full};
+use hyper::body::Incoming;
+use hyper::header::{HOST, HeaderName, UPGRADE};
+use hyper::http::uri::Authority;
+use hyper::upgrade::OnUpgrade;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Mutex;
+
+use crate::authority::Fallible;
+use crate::policy::{Policy, Route};
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The way to the server, and with TLS the name that it has proved.
+type Server<'a> = (&'a Route, Option<&'a str>);
+
+/// Makes a request fit to be sent; `None` if it may not be.
+fn admit(
+    policy: &Policy,
+    (route, proved): Server<'_>,
+    request: &mut Request<Incoming>,
+) -> Option<()> {
+    let named = request.headers().get(HOST)?.clone();
+    let authority = Authority::try_from(named.as_bytes())
+        .ok()
+        .filter(|it| !it.as_str().contains('@'))?;
+    let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
+    // The one leads to other hosts, the other would send the credential back.
+    let is_plain = ![Method::CONNECT, Method::TRACE].contains(request.method())
+        && request.uri().authority().is_none_or(|it| *it == authority);
+    (is_plain && proved.is_none_or(|proved| proved == host) && policy.admits(route, &host))
+        .then_some(())?;
+    let headers = request.headers_mut();
+    headers.insert(HOST, named);
+    // HTTP/2 would name hosts where they are not seen.
+    if let Some(wanted) = headers
+        .remove(UPGRADE)
+        .filter(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+    {
+        headers.insert(UPGRADE, wanted);
+    }
+    for credential in policy
+        .credentials(route, &host)
+        .filter(|credential| credential.tls == proved.is_some())
+    {
+        let (name, value) = credential.header.split_once(": ")?;
+        headers.insert(HeaderName::try_from(name).ok()?, value.try_into().ok()?);
+    }
+    Some(())
+}
+
+pub(crate) async fn carry(
+    policy: &Policy,
+    to: Server<'_>,
+    run: Box<dyn Stream>,
+    server: Box<dyn Stream>,
+) -> Fallible<()> {
+    let (sender, upstream) = hyper::client::conn::http1::Builder::new()
+        .preserve_header_case(true)
+        .title_case_headers(true)
+        .handshake(TokioIo::new(server))
+        .await?;
+    let (sender, upgraded) = (
+        &Mutex::new(sender),
+        &std::cell::Cell::new(None::<(OnUpgrade, OnUpgrade)>),
+    );
+    let service = hyper::service::service_fn(|mut request: Request<Incoming>| async move {
+        if admit(policy, to, &mut request).is_none() {
+            let why = Full::new(Bytes::from_static(
+                b"prism: `network` does not allow this request's host\n",
+            ));
+            return Fallible::Ok(
+                Response::builder()
+                    .status(StatusCode::FORBIDDEN)
+                    .body(Either::Left(why))?,
+            );
+        }
+        let (asked, mut sender) = (hyper::upgrade::on(&mut request), sender.lock().await);
+        sender.ready().await?;
+        let mut response = sender.send_request(request).await?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            upgraded.set(Some((asked, hyper::upgrade::on(&mut response))));
+        }
+        Ok(response.map(Either::Right))
+    });
+    let mut builder = hyper::server::conn::http1::Builder::new();
+    builder
+        .preserve_header_case(true)
+        .auto_date_header(false)
+        .half_close(true)
+        .header_read_timeout(None);
+    let mut downstream = pin!(
+        builder
+            .serve_connection(TokioIo::new(run), service)
+            .with_upgrades()
+    );
+    let mut upstream = tokio::task::spawn_local(upstream.with_upgrades());
+    tokio::select! {
+        biased;
+        done = &mut downstream => done?,
+        _ = &mut upstream => {
+            downstream.as_mut().graceful_shutdown();
+            downstream.await?;
+        }
+    }
+    if let Some((run, server)) = upgraded.take() {
+        tokio::io::copy_bidirectional(
+            &mut TokioIo::new(run.await?),
+            &mut TokioIo::new(server.await?),
+        )
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! The run's side: its interface, addresses and routes, and sockets that are made in there.
+
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::mpsc;
+
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::oneshot;
+
+const INTERFACE: &str = "eth0";
+/// Each packet passes through the relay, so they are as large as can be.
+pub(crate) const MTU: u32 = 65_520;
+
+/// The addresses of one family. Those of IPv4 are of a range that is for such use, and on no network (RFC 7335).
+#[derive(Clone, Copy)]
+pub(crate) struct Addresses {
+    pub run: IpAddr,
+    /// Stands for the host's loopback.
+    pub host: IpAddr,
+    /// Where the run's connections seem to come from when they reach the relay's listener.
+    pub translated: IpAddr,
+}
+
+const fn v4(last: u8) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(192, 0, 0, last))
+}
+
+const fn v6(last: u16) -> IpAddr {
+    IpAddr::V6(Ipv6Addr::new(0xfd70, 0x7269, 0x736d, 0, 0, 0, 0, last))
+}
+
+pub(crate) const RESOLVER: IpAddr = v4(1);
+pub(crate) const V4: Addresses = Addresses {
+    run: v4(2),
+    host: v4(3),
+    translated: v4(4),
+};
+pub(crate) const V6: Addresses = Addresses {
+    run: v6(2),
+    host: v6(3),
+    translated: v6(4),
+};
+
+impl Addresses {
+    pub(crate) fn like(address: IpAddr) -> Self {
+        if address.is_ipv4() { V4 } else { V6 }
+    }
+}
+
+/// A thread that lives in the namespace, and makes a socket for an address.
+#[derive(Clone)]
+pub(crate) struct Inside(mpsc::Sender<(IpAddr, oneshot::Sender<io::Result<TcpSocket>>)>);
+
+/// Sets a namespace up. Answers its device and a listener for each family too.
+pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(Inside, File, Vec<TcpListener>)> {
+    let ((tell, told), (ask, asked)) = (mpsc::channel(), mpsc::channel());
+    let inside = Inside(ask);
+    std::thread::Builder::new().spawn(move || {
+        let _relay_is_gone = tell.send(set_up(&namespace));
+        for (address, answer) in asked {
+            let _caller_is_gone = answer.send(if address.is_ipv4() {
+                TcpSocket::new_v4()
+            } else {
+                TcpSocket::new_v6()
+            });
+        }
+    })?;
+    let (device, listeners) = told.recv().map_err(io::Error::other)??;
+    Ok((inside, device, listeners))
+}
+
+impl Inside {
+    /// Connects to a port of the run, at whichever of its addresses that listens.
+    pub(crate) async fn connect(&self, port: u16) -> Option<TcpStream> {
+        for address in [
+            Ipv4Addr::LOCALHOST.into(),
+            Ipv6Addr::LOCALHOST.into(),
+            [127, 0, 1, 1].into(),
+            V4.run,
+        ] {
+            let (answer, answered) = oneshot::channel();
+            self.0.send((address, answer)).ok()?;
+            if let Ok(socket) = answered.await.ok()?
+                && let Ok(stream) = socket.connect((address, port).into()).await
+            {
+                return Some(stream);
+            }
+        }
+        None
+    }
+}
+
+fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+    let device = prism_sys::tun::open(INTERFACE).map_err(|e| {
+        io::Error::other(format!("/dev/net/tun: {e}; distributions have it with mode 0666, and a container gets it with --device /dev/net/tun"))
+    })?;
+    let netlink = rustix::net::socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+    let index = rustix::net::netdevice::name_to_index(&netlink, INTERFACE)?.to_ne_bytes();
+    let up = libc::IFF_UP.to_ne_bytes();
+    request(
+        &netlink,
+        libc::RTM_SETLINK,
+        &[[0; 4], index, up, up].concat(),
+        (libc::IFLA_MTU, &MTU.to_ne_bytes()),
+    )?;
+    let mut listeners = vec![add_family(&netlink, index, V4.run)?];
+    // A kernel may be without it.
+    listeners.extend(add_family(&netlink, index, V6.run));
+    crate::relay::drop_privileges()?;
+    Ok((device, listeners))
+}
+
+/// Gives the interface an address and the default route.
+fn add_family(netlink: &OwnedFd, index: [u8; 4], address: IpAddr) -> io::Result<TcpListener> {
+    let (family, bits, octets) = match address {
+        IpAddr::V4(address) => (libc::AF_INET as u8, 32, address.octets().to_vec()),
+        IpAddr::V6(address) => (libc::AF_INET6 as u8, 128, address.octets().to_vec()),
+    };
+    request(
+        netlink,
+        libc::RTM_NEWADDR,
+        &[[family, bits, libc::IFA_F_NODAD as u8, 0], index].concat(),
+        (libc::IFA_LOCAL, &octets),
+    )?;
+    let route = [
+        [family, 0, 0, 0],
+        [
+            libc::RT_TABLE_MAIN,
+            libc::RTPROT_BOOT,
+            libc::RT_SCOPE_LINK,
+            libc::RTN_UNICAST,
+        ],
+        [0; 4],
+    ];
+    request(
+        netlink,
+        libc::RTM_NEWROUTE,
+        &route.concat(),
+        (libc::RTA_OIF, &index),
+    )?;
+    let listener = TcpListener::bind((address, 0))?;
+    rustix::net::listen(&listener, libc::SOMAXCONN)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
+/// One message of rtnetlink(7) with one attribute, and its acknowledgement.
+fn request(
+    netlink: &OwnedFd,
+    kind: u16,
+    body: &[u8],
+    (attribute, value): (u16, &[u8]),
+) -> io::Result<()> {
+    let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | libc::NLM_F_CREATE) as u16;
+    let attribute = [
+        &(4 + value.len() as u16).to_ne_bytes(),
+        &attribute.to_ne_bytes(),
+        value,
+    ]
+    .concat();
+    let length = (16 + body.len() + attribute.len()) as u32;
+    let message = [
+        &length.to_ne_bytes()[..],
+        &kind.to_ne_bytes(),
+        &flags.to_ne_bytes(),
+        &[0; 8],
+        body,
+        &attribute,
+    ]
+    .concat();
+    rustix::net::send(netlink, &message, SendFlags::empty())?;
+    let mut answer = [0; 20];
+    rustix::net::recv(netlink, &mut answer, RecvFlags::empty())?;
+    match i32::from_ne_bytes([answer[16], answer[17], answer[18], answer[19]]) {
+        0 => Ok(()),
+        error => Err(io::Error::from_raw_os_error(-error)),
+    }
+}

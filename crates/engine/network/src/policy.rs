@@ -1,0 +1,168 @@
+//! Which connections are made.
+
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
+
+use prism_types::{Destination, EgressRule, is_private};
+
+use crate::namespace::{V4, V6};
+use crate::{Credential, Settings};
+
+const ADDRESSES_MAX: usize = 16_384;
+const NAMES_EACH_MAX: usize = 16;
+const REFUSALS_TOLD: usize = 4;
+
+pub(crate) struct Policy {
+    pub settings: Settings,
+    /// The names of the rules that the run has looked up, by the addresses that it was told.
+    resolved: RefCell<HashMap<IpAddr, Vec<String>>>,
+    refused: RefCell<BTreeSet<String>>,
+    refusals_file: PathBuf,
+}
+
+/// A connection that is allowed.
+#[derive(Clone)]
+pub(crate) struct Route {
+    /// As the host knows it.
+    pub to: SocketAddr,
+    /// Whether it is allowed by its address, whatever host is asked for there.
+    pub is_open: bool,
+    /// The names of the rules that lead there.
+    pub names: Vec<String>,
+}
+
+/// Whether an address is this machine's, or with IPv6 a neighbour's: a home or office network has public addresses there.
+fn is_local(address: IpAddr) -> bool {
+    let is_its = |own: &if_addrs::Interface| match (own.ip(), address) {
+        (IpAddr::V6(own), IpAddr::V6(other)) => own.segments()[..4] == other.segments()[..4],
+        (own, other) => own == other,
+    };
+    // A route can make addresses local that no interface has.
+    let source = || {
+        crate::udp::connected((address, 9).into())
+            .as_ref()
+            .ok()
+            .map(UdpSocket::local_addr)?
+            .ok()
+    };
+    if_addrs::get_if_addrs().map_or(true, |all| all.iter().any(is_its))
+        || source().is_some_and(|source| source.ip() == address)
+}
+
+impl Policy {
+    pub(crate) fn new(settings: Settings, refusals_file: PathBuf) -> Self {
+        Self {
+            settings,
+            resolved: RefCell::default(),
+            refused: RefCell::default(),
+            refusals_file,
+        }
+    }
+
+    pub(crate) fn rules(&self) -> impl Iterator<Item = &EgressRule> + Clone {
+        self.settings.allow.iter().chain(
+            self.settings
+                .credentials
+                .iter()
+                .map(|credential| &credential.host),
+        )
+    }
+
+    /// A question for any other name could carry data out.
+    pub(crate) fn may_look_up(&self, name: &str) -> bool {
+        self.rules()
+            .any(|rule| rule.to == Destination::Internet || rule.has_name(name))
+    }
+
+    pub(crate) fn note_resolved(&self, name: &str, address: IpAddr) {
+        if !self.rules().any(|rule| rule.has_name(name)) {
+            return;
+        }
+        let mut resolved = self.resolved.borrow_mut();
+        if resolved.len() >= ADDRESSES_MAX {
+            resolved.clear();
+        }
+        let names = resolved.entry(address).or_default();
+        names.retain(|known| known != name);
+        names.insert(0, name.to_owned());
+        names.truncate(NAMES_EACH_MAX);
+    }
+
+    /// The way to where the run wants to go, if it may.
+    pub(crate) fn route(&self, asked: SocketAddr) -> Option<Route> {
+        let address = match asked.ip().to_canonical() {
+            address if address == V4.host => Ipv4Addr::LOCALHOST.into(),
+            address if address == V6.host => Ipv6Addr::LOCALHOST.into(),
+            address => address,
+        };
+        let to = SocketAddr::new(address, asked.port());
+        let rules = self.rules().filter(|rule| rule.has_port(to.port()));
+        let mut names = self
+            .resolved
+            .borrow()
+            .get(&asked.ip())
+            .cloned()
+            .unwrap_or_default();
+        let known_as = names
+            .first()
+            .map_or(String::new(), |name| format!("{name} at "));
+        names.retain(|name| rules.clone().any(|rule| rule.has_name(name)));
+        let is_listed = rules
+            .clone()
+            .any(|rule| matches!(&rule.to, Destination::Range(range) if range.contains(address)));
+        let is_open = is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
+        if !is_open && names.is_empty() {
+            self.note_refused(format!("{known_as}{to}"));
+        } else if !is_listed && (is_private(address) || is_local(address)) {
+            self.note_refused(format!(
+                "{known_as}{to} (a private or local address has to be listed itself)"
+            ));
+        } else {
+            return Some(Route { to, is_open, names });
+        }
+        None
+    }
+
+    /// Whether a host may be asked for on a route.
+    pub(crate) fn admits(&self, route: &Route, host: &str) -> bool {
+        let may = route.is_open
+            || self
+                .rules()
+                .any(|rule| rule.has_name(host) && rule.has_port(route.to.port()));
+        if !may {
+            self.note_refused(format!("{host:?} at {}", route.to));
+        }
+        may
+    }
+
+    /// The credentials for a host, if the route was found by its name.
+    pub(crate) fn credentials<'a>(
+        &'a self,
+        route: &'a Route,
+        host: &'a str,
+    ) -> impl Iterator<Item = &'a Credential> {
+        let is_for = move |rule: &EgressRule| {
+            rule.has_name(host)
+                && rule.has_port(route.to.port())
+                && route.names.iter().any(|name| name == host)
+        };
+        self.settings
+            .credentials
+            .iter()
+            .filter(move |credential| is_for(&credential.host))
+    }
+
+    pub(crate) fn note_refused(&self, what: String) {
+        let mut refused = self.refused.borrow_mut();
+        if refused.len() < REFUSALS_TOLD
+            && refused.insert(what.chars().filter(|c| !c.is_control()).take(160).collect())
+        {
+            let _only_a_hint = std::fs::write(
+                &self.refusals_file,
+                Vec::from_iter(refused.iter().cloned()).join(", "),
+            );
+        }
+    }
+}

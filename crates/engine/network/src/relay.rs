@@ -1,0 +1,201 @@
+//! The life of a relay. Its standard input listens for the run's first process, which sends its namespace and a descriptor of itself, and is
+//! answered with a line: empty, or why it has no network. The relay ends with that process.
+
+use std::cell::RefCell;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use prism_types::PublishedPort;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::time::sleep;
+
+use crate::authority::{Authority, Fallible};
+use crate::namespace::{self, Inside, MTU};
+use crate::packet::{self, Device};
+use crate::policy::Policy;
+use crate::{Settings, settings, tcp, udp};
+
+/// How long a run may take to come.
+const ARRIVAL: Duration = Duration::from_secs(60);
+/// How long what a run has sent last may take to leave.
+const LINGER: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(20);
+
+pub(crate) struct Relay {
+    pub device: Device,
+    pub policy: Policy,
+    pub authority: Option<Authority>,
+    /// In the run's namespace.
+    pub listeners: Vec<SocketAddr>,
+    pub tcp: RefCell<tcp::Flows>,
+}
+
+/// Is a relay if the command line asks for it: `<program> relay <folder> <run>`. Call it first thing in `main`.
+pub fn maybe_relay() {
+    let words: Vec<_> = std::env::args_os().skip(1).take(4).collect();
+    if let [word, dir, run] = &words[..]
+        && word == prism_runtime::RELAY
+    {
+        std::process::exit(i32::from(
+            live(Path::new(dir), &run.to_string_lossy()).is_err(),
+        ));
+    }
+}
+
+fn live(dir: &Path, run: &str) -> Fallible<()> {
+    let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    set_socket_timeout(&listener, Timeout::Recv, Some(ARRIVAL))?;
+    let (mut first, _) = listener.accept()?;
+    let _goes_with_its_folder = std::fs::remove_file(dir.join(run));
+    let (namespace, process) = (receive(&first)?, receive(&first)?);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(16)
+        .build()?;
+    LocalSet::new().block_on(&runtime, async {
+        let started = start(dir, run, namespace).await;
+        writeln!(
+            first,
+            "{}",
+            started
+                .as_ref()
+                .err()
+                .map_or(String::new(), ToString::to_string)
+        )?;
+        let (relay, published) = started?;
+        AsyncFd::with_interest(process, Interest::READABLE)?
+            .readable()
+            .await?
+            .retain_ready();
+        drop(published);
+        let ended = Instant::now();
+        loop {
+            sleep(PAUSE).await;
+            if relay.tcp.borrow().open == 0 || ended.elapsed() > LINGER {
+                // Without waiting for names that are being looked up.
+                std::process::exit(0);
+            }
+        }
+    })
+}
+
+fn receive(from: &UnixStream) -> io::Result<OwnedFd> {
+    // Waits for it, which taking it does not.
+    rustix::net::recv(from, &mut [0], rustix::net::RecvFlags::PEEK)?;
+    prism_sys::stdio::receive_fd(from.as_fd())?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+/// Of this thread and those that it starts.
+pub(crate) fn drop_privileges() -> io::Result<()> {
+    prism_sys::creds::keep_capabilities(0)?;
+    prism_sys::creds::no_new_privs()
+}
+
+async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> Fallible<(Rc<Relay>, JoinSet<()>)> {
+    let settings = Settings::read(dir)?;
+    let (inside, device, listeners) = namespace::enter(namespace)?;
+    let mut ports = Vec::new();
+    for PublishedPort { outside, inside } in &settings.publish {
+        ports.push((
+            bind(*outside)
+                .await
+                .map_err(|e| format!("publish: {outside} of its node: {e}"))?,
+            *inside,
+        ));
+    }
+    let relay = Rc::new(Relay {
+        device: Device(AsyncFd::new(device)?),
+        authority: settings
+            .credentials
+            .iter()
+            .any(|credential| credential.tls)
+            .then(|| Authority::read(dir))
+            .transpose()?,
+        policy: Policy::new(settings, settings::refusals_file(dir, run)),
+        listeners: listeners
+            .iter()
+            .map(std::net::TcpListener::local_addr)
+            .collect::<Result<_, _>>()?,
+        tcp: RefCell::default(),
+    });
+    drop_privileges()?;
+    let mut published = JoinSet::new();
+    for (listener, port) in ports {
+        published.spawn_local(publish(relay.clone(), listener, inside.clone(), port));
+    }
+    for listener in listeners {
+        let (listener, relay) = (TcpListener::from_std(listener)?, relay.clone());
+        spawn_local(async move {
+            loop {
+                let (stream, from) = accept(&listener).await;
+                relay.tcp.borrow_mut().accepted(stream, from);
+            }
+        });
+    }
+    spawn_local(read_packets(relay.clone()));
+    Ok((relay, published))
+}
+
+async fn read_packets(relay: Rc<Relay>) {
+    let (mut buffer, mut udp) = (vec![0; MTU as usize], udp::Flows::default());
+    while let Ok(length) = relay.device.receive(&mut buffer).await {
+        match packet::parse(&buffer[..length]) {
+            Some((ends, Some(header), payload)) => {
+                relay.tcp.borrow_mut().take(&relay, ends, header, payload)
+            }
+            Some((ends, None, payload)) => {
+                udp.take(&relay, ends, payload.to_vec());
+                // Its queue is short.
+                tokio::task::yield_now().await;
+            }
+            None => {}
+        }
+    }
+}
+
+/// The relay of the run before may hold the port a moment longer.
+async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    for _ in 0..25 {
+        match TcpListener::bind(address).await {
+            Err(e) if e.kind() == io::ErrorKind::AddrInUse => sleep(PAUSE).await,
+            bound => return bound,
+        }
+    }
+    TcpListener::bind(address).await
+}
+
+async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            // Out of descriptors, until a connection ends.
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+async fn publish(relay: Rc<Relay>, listener: TcpListener, inside: Inside, port: u16) {
+    loop {
+        let ((client, _), inside, relay) = (accept(&listener).await, inside.clone(), relay.clone());
+        if relay.tcp.borrow().open >= tcp::OPEN_MAX {
+            continue;
+        }
+        relay.tcp.borrow_mut().open += 1;
+        spawn_local(async move {
+            if let Some(run) = inside.connect(port).await {
+                tcp::prepare([&client, &run]);
+                tcp::carry(client, run).await;
+            }
+            relay.tcp.borrow_mut().open -= 1;
+        });
+    }
+}

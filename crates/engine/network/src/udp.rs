@@ -1,0 +1,83 @@
+//! Datagrams: questions to the name server, and a socket on the host for each pair of ends.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, spawn_local};
+
+use crate::namespace::{MTU, RESOLVER};
+use crate::packet::Ends;
+use crate::relay::Relay;
+
+const FLOWS_MAX: usize = 256;
+const QUEUE: usize = 32;
+const IDLE: Duration = Duration::from_secs(120);
+
+#[derive(Default)]
+pub(crate) struct Flows {
+    open: HashMap<Ends, mpsc::Sender<Vec<u8>>>,
+    questions: JoinSet<()>,
+}
+
+pub(crate) fn connected(to: SocketAddr) -> io::Result<UdpSocket> {
+    let any = if to.is_ipv4() {
+        IpAddr::from([0; 4])
+    } else {
+        IpAddr::from([0_u8; 16])
+    };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(to)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+impl Flows {
+    pub(crate) fn take(&mut self, relay: &Rc<Relay>, ends @ (from, to): Ends, payload: Vec<u8>) {
+        let relay = relay.clone();
+        if to == (RESOLVER, 53).into() {
+            while self.questions.try_join_next().is_some() {}
+            if self.questions.len() < FLOWS_MAX {
+                self.questions.spawn_local(async move {
+                    if let Some(reply) = crate::dns::answer(&relay.policy, &payload).await {
+                        relay.device.send_udp((to, from), &reply);
+                    }
+                });
+            }
+            return;
+        }
+        if self.open.get(&ends).is_none_or(mpsc::Sender::is_closed) {
+            // Not by name: nothing in a datagram says which host at that address it is for.
+            let Some(route) = relay.policy.route(to).filter(|route| route.is_open) else {
+                return;
+            };
+            self.open.retain(|_, flow| !flow.is_closed());
+            if let Some(any) = self.open.keys().nth(FLOWS_MAX).copied() {
+                self.open.remove(&any);
+            }
+            let (flow, queue) = mpsc::channel(QUEUE);
+            spawn_local(carry(relay, ends, route.to, queue));
+            self.open.insert(ends, flow);
+        }
+        let _lost = self.open[&ends].try_send(payload);
+    }
+}
+
+async fn carry(
+    relay: Rc<Relay>,
+    (from, to): Ends,
+    real: SocketAddr,
+    mut queue: mpsc::Receiver<Vec<u8>>,
+) -> Option<()> {
+    let socket = tokio::net::UdpSocket::from_std(connected(real).ok()?).ok()?;
+    let mut buffer = vec![0; MTU as usize];
+    loop {
+        tokio::select! {
+            payload = tokio::time::timeout(IDLE, queue.recv()) => { socket.send(&payload.ok()??).await.ok()?; }
+            length = socket.recv(&mut buffer) => relay.device.send_udp((to, from), &buffer[..length.ok()?]),
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Device files of the host in a run's `/dev`, which is then its own and not the template's.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use prism_runtime::Launch;
+use prism_sys::mounts::{self, Tree};
+use rustix::fs::{CWD, FileType, Mode, mknodat};
+
+use super::{Named, Step};
+
+/// Those of a launch, taken while the host's tree is still there.
+pub struct Devices {
+    files: Vec<(PathBuf, Metadata, Tree)>,
+    /// The host's `/sys`, read-only: ROCm finds its GPUs there.
+    pub sys: Option<Tree>,
+}
+
+fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, Tree)> {
+    Ok((
+        path.to_owned(),
+        fs::metadata(path)?,
+        mounts::clone_tree(path, false)?,
+    ))
+}
+
+pub fn open(launch: &Launch) -> Step<Devices> {
+    let files = launch
+        .devices()
+        .map(|path| open_one(path).step(format_args!("show {}", path.display())));
+    let sys = || -> io::Result<Tree> {
+        // An ordinary account cannot leave out what is mounted beneath.
+        let mut tree = mounts::clone_tree(Path::new("/sys"), false)
+            .or_else(|_| mounts::clone_tree(Path::new("/sys"), true))?;
+        tree.restrict(true, None)?;
+        Ok(tree)
+    };
+    let is_amd = launch.devices().any(|path| path == Path::new("/dev/kfd"));
+    Ok(Devices {
+        files: files.collect::<Step<_>>()?,
+        sys: is_amd.then(sys).transpose().step("show /sys")?,
+    })
+}
+
+impl Devices {
+    /// Covers the template's `/dev` with one that has these too.
+    pub fn add(&self) -> io::Result<()> {
+        if self.files.is_empty() {
+            return Ok(());
+        }
+        let (dev, mut usual, mut others) = (Path::new("/dev"), Vec::new(), Vec::new());
+        for entry in fs::read_dir(dev)? {
+            let path = entry?.path();
+            match path.is_symlink() || path.is_dir() {
+                true => others.push((fs::read_link(&path).ok(), path)),
+                false => usual.push(open_one(&path)?),
+            }
+        }
+        let flags = libc::MS_NOSUID | libc::MS_NOEXEC;
+        mounts::mount("tmpfs", dev, "tmpfs", flags, "size=64k,mode=755")?;
+        for (target, path) in others {
+            target.map_or_else(
+                || fs::create_dir(&path),
+                |target| std::os::unix::fs::symlink(target, &path),
+            )?;
+        }
+        for (path, meta, tree) in usual
+            .iter()
+            .chain(&self.files)
+            .filter(|(path, ..)| !path.exists())
+        {
+            fs::create_dir_all(path.parent().unwrap_or(dev))?;
+            // Root's runs are in no group of the host, so they get a file of their own.
+            if meta.rdev() == 0
+                || mknodat(
+                    CWD,
+                    path,
+                    FileType::from_raw_mode(meta.mode()),
+                    Mode::from_raw_mode(0o666),
+                    meta.rdev(),
+                )
+                .is_err()
+            {
+                fs::write(path, "")?;
+                tree.attach(path)?;
+            }
+        }
+        mounts::mount(
+            "none",
+            dev,
+            "none",
+            flags | libc::MS_REMOUNT | libc::MS_BIND | libc::MS_RDONLY,
+            "",
+        )
+    }
+}

@@ -1,0 +1,151 @@
+//! The keys that secrets are sealed with. Each server keeps them in files of its own, so they are in neither the store nor a backup; a leader
+//! gets them from any server, and gives them to all.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prism_link::{DataCall, Opaque};
+use prism_secrets::{SealingKey, key_id};
+use prism_state::State;
+use prism_types::{Id, JobId, Name, NodeId, Reason, Rejection, SandboxId};
+
+use crate::Control;
+
+impl Control {
+    async fn key(&self, id: u64) -> Option<SealingKey> {
+        for server in self.data_nodes().await.iter().filter(|node| node.is_server) {
+            let bytes = server
+                .service
+                .data(DataCall::Key(id))
+                .await
+                .map(|answer| answer.into_bytes())
+                .unwrap_or_default();
+            if let Some(key) = bytes[..]
+                .try_into()
+                .ok()
+                .map(SealingKey)
+                .filter(|key| key.id() == id)
+            {
+                return Some(key);
+            }
+        }
+        None
+    }
+
+    async fn keys_in_use(&self) -> Vec<SealingKey> {
+        let ids: BTreeSet<u64> = self
+            .read(|s| {
+                s.secrets()
+                    .filter_map(|secret| key_id(&secret.sealed))
+                    .collect()
+            })
+            .await;
+        let mut keys = Vec::new();
+        for id in ids {
+            keys.extend(self.key(id).await);
+        }
+        keys
+    }
+
+    /// Answers how many servers have it now.
+    async fn give_to_servers(&self, key: &SealingKey) -> usize {
+        let call = DataCall::KeepKey(key.id(), Opaque(Bytes::copy_from_slice(&key.0)));
+        let nodes = self.data_nodes().await;
+        let asked: Vec<_> = nodes
+            .iter()
+            .filter(|node| node.is_server)
+            .map(|node| node.service.data(call.clone()))
+            .collect();
+        futures::future::join_all(asked)
+            .await
+            .iter()
+            .flatten()
+            .count()
+    }
+
+    /// A node has come; if it is a server's, it may lack keys or bring some.
+    pub(crate) async fn share_keys(&self, node: NodeId) {
+        if self.read(|s| s.server(node).is_some()).await {
+            for key in self.keys_in_use().await {
+                self.give_to_servers(&key).await;
+            }
+        }
+    }
+
+    /// Seals the value of a secret with a key that most servers have.
+    ///
+    /// # Errors
+    /// When too few of them take the key.
+    pub async fn seal(
+        &self,
+        namespace: &Name,
+        name: &str,
+        value: &[u8],
+    ) -> Result<Vec<u8>, Rejection> {
+        let key = self
+            .keys_in_use()
+            .await
+            .pop()
+            .unwrap_or_else(SealingKey::generate);
+        let servers: Vec<NodeId> = self
+            .read(|s| {
+                s.servers()
+                    .filter(|server| !server.gone)
+                    .map(|server| server.id)
+                    .collect()
+            })
+            .await;
+        // One of an earlier version could not load the state any more.
+        if servers
+            .iter()
+            .any(|id| self.node(*id).is_some_and(|node| !node.stages()))
+        {
+            return Err(Rejection::new(
+                Reason::Unsupported,
+                "a server runs a version of prismd without secrets; upgrade it first",
+            ));
+        }
+        if self.give_to_servers(&key).await <= servers.len() / 2 {
+            return Err(Rejection::retryable(
+                Reason::Lost,
+                "too few servers have taken the key of secrets; nothing was changed, try again",
+            ));
+        }
+        Ok(key.seal(namespace.as_str(), name, value))
+    }
+
+    /// The value of a secret, for a node that has work which names it.
+    pub(crate) async fn secret_for(
+        &self,
+        node: NodeId,
+        owner: Id,
+        name: &str,
+    ) -> Result<Vec<u8>, String> {
+        let find = |s: &State| {
+            let is_placed = s.node(node)?.lanes().contains_key(&JobId(owner))
+                || self.sessions().get(&node)?.jobs.contains_key(&JobId(owner));
+            let job = s
+                .job(JobId(owner))
+                .filter(|_| is_placed)
+                .map(|job| (&job.spec().namespace, &job.spec().attached.0));
+            let sandbox = s
+                .sandbox(SandboxId(owner))
+                .filter(|it| it.node == Some(node))
+                .map(|it| (&it.spec.namespace, &it.spec.attached.0));
+            let (namespace, attached) = job.or(sandbox)?;
+            s.secret(namespace, name)
+                .filter(|_| attached.secrets.iter().any(|used| used.name == name))
+                .cloned()
+        };
+        let secret = self
+            .read(find)
+            .await
+            .ok_or_else(|| format!("there is no secret {name}: prismctl secret set {name}"))?;
+        let id = key_id(&secret.sealed).unwrap_or_default();
+        let opened = self
+            .key(id)
+            .await
+            .and_then(|key| key.open(secret.namespace.as_str(), name, &secret.sealed));
+        opened.ok_or_else(|| format!("no server has the key of the secret {name}: copy worker/keys/{id:016x} from the data directory of an earlier server, or set the secret again"))
+    }
+}

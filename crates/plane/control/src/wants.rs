@@ -1,0 +1,121 @@
+//! What workers ask for. They only dial out, so contents go from one node to another through the leader.
+
+use std::sync::Arc;
+
+use prism_link::{ContentQuery, DataAnswer, DataCall, NodeService, ToWorker, Want};
+use prism_types::NodeId;
+
+use crate::Control;
+
+/// Nodes that are asked for one content.
+const ASKED_MAX: usize = 16;
+
+/// A node that is connected and takes [`DataCall`]s.
+#[derive(Clone)]
+pub struct DataNode {
+    /// Which.
+    pub id: NodeId,
+    /// Whether it is a server's.
+    pub is_server: bool,
+    /// How it is reached.
+    pub service: Arc<dyn NodeService>,
+}
+
+impl std::fmt::Debug for DataNode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.id.fmt(f)
+    }
+}
+
+impl Control {
+    /// All of them: this server's own, then the other servers', then workers.
+    pub async fn data_nodes(&self) -> Vec<DataNode> {
+        let mut all: Vec<_> = self
+            .sessions()
+            .iter()
+            .filter(|(_, s)| s.service.stages())
+            .map(|(id, s)| {
+                (
+                    s.bound,
+                    DataNode {
+                        id: *id,
+                        is_server: !s.bound,
+                        service: s.service.clone(),
+                    },
+                )
+            })
+            .collect();
+        self.read(|s| {
+            all.iter_mut().for_each(|(_, node)| {
+                node.is_server |= s.server(node.id).is_some_and(|server| !server.gone)
+            })
+        })
+        .await;
+        all.sort_by_key(|(is_remote, node)| (*is_remote, !node.is_server));
+        all.into_iter().map(|(_, node)| node).collect()
+    }
+
+    /// Answers beside the session, which goes on meanwhile.
+    pub(crate) fn give(&self, node: NodeId, number: u64, want: Want) {
+        let Some(turn) = self
+            .sessions()
+            .get(&node)
+            .map(|session| session.wants.clone().try_acquire_owned())
+        else {
+            return;
+        };
+        let Ok(turn) = turn else {
+            return self.tell(
+                node,
+                ToWorker::Given(number, Err("it asks for too much at once".to_owned())),
+            );
+        };
+        let control = self.clone();
+        tokio::spawn(async move {
+            let answer = match want {
+                Want::Secret(owner, name) => control
+                    .secret_for(node, owner, &name)
+                    .await
+                    .map(DataAnswer::bytes),
+                Want::Content(scope, image, query) => {
+                    control.relay(node, scope, image, query).await
+                }
+            };
+            drop(turn);
+            control.tell(node, ToWorker::Given(number, answer));
+        });
+    }
+
+    async fn relay(
+        &self,
+        to: NodeId,
+        scope: String,
+        image: Option<String>,
+        query: ContentQuery,
+    ) -> Result<DataAnswer, String> {
+        let mut others = self.data_nodes().await;
+        others.retain(|node| node.id != to);
+        if let Some(digest) = image {
+            let sessions = self.sessions();
+            others.retain(|node| {
+                sessions.get(&node.id).is_some_and(|s| {
+                    s.live
+                        .facts
+                        .images
+                        .iter()
+                        .any(|name| name.ends_with(&digest))
+                })
+            });
+        }
+        for node in others.iter().take(ASKED_MAX) {
+            if let Ok(answer) = node
+                .service
+                .data(DataCall::Content(scope.clone(), query.clone()))
+                .await
+            {
+                return Ok(answer);
+            }
+        }
+        Err("no node that is connected has all its files; submit it again".to_owned())
+    }
+}

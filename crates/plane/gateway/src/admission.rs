@@ -1,0 +1,154 @@
+//! Before work is accepted: its image gets a digest, its volumes are found or made, and what no node could ever run is refused.
+
+use prism_spec::{Attachments, ImageRef, IsolationSpec, NamedVolume};
+use prism_state::{NodeRecord, State, lacks, lacks_attached};
+use prism_types::{Id, Name, NodeId, Rejection, Resources};
+
+use crate::app::App;
+use crate::refuse::{Answered, Refusal};
+use crate::{pulls, volumes};
+
+/// A job or a sandbox.
+pub(crate) struct Work<'a> {
+    pub id: Id,
+    pub namespace: &'a Name,
+    pub image: &'a mut ImageRef,
+    pub attached: &'a mut Attachments,
+    pub paths: &'a [prism_spec::VolumeSpec],
+    pub isolation: IsolationSpec,
+    pub resources: Resources,
+}
+
+/// A node's refusal as one of a field.
+pub(crate) fn about(field: &str, e: Rejection) -> Refusal {
+    Refusal::from(Rejection {
+        message: format!("{field}: {}", e.message),
+        ..e
+    })
+    .detail("field", field)
+}
+
+impl Work<'_> {
+    /// `fit` is the parameter of that name.
+    pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> Answered<()> {
+        let is_there = |s: &State| {
+            self.attached
+                .secrets
+                .iter()
+                .map(|secret| secret.name.clone())
+                .find(|name| s.secret(self.namespace, name).is_none())
+        };
+        if !self.attached.secrets.is_empty()
+            && let Some(name) = app.control.read(is_there).await
+        {
+            return Err(Refusal::invalid(format!(
+                "secrets: namespace {} has no {name}: prismctl secret set {name}",
+                self.namespace
+            ))
+            .detail("field", "secrets"));
+        }
+        if let ImageRef::Named(name) = &*self.image
+            && !app
+                .control
+                .read(|s| {
+                    s.nodes()
+                        .any(|node| prism_state::has_image(&node.record().facts.images, name))
+                })
+                .await
+        {
+            match pulls::resolve(app, name, false).await {
+                Ok(pinned) => *self.image = ImageRef::Named(pinned),
+                Err(e) if fit == Some(true) || self.image.digest().is_some() => {
+                    return Err(about("image", e));
+                }
+                Err(_) => {}
+            }
+        }
+        let fit = fit.unwrap_or(
+            !self.resources.gpu.is_none()
+                || !self.attached.volumes.is_empty()
+                || !self.attached.devices.is_empty(),
+        );
+        if !self.attached.volumes.is_empty() {
+            self.find_volumes(app).await?;
+        }
+        if fit {
+            app.control.read(|s| self.nodes(s, 1)).await?;
+        }
+        Ok(())
+    }
+
+    async fn find_volumes(&mut self, app: &App) -> Answered<()> {
+        let _turn = app.volumes.lock().await;
+        let mut new = Vec::new();
+        for volume in &mut self.attached.volumes {
+            let key = NamedVolume::key(
+                self.namespace,
+                &volume.name,
+                (volume.size.is_some() && !volume.keep).then_some(self.id),
+            );
+            let is_known = app.control.read(|s| volumes::find(s, &key).is_some()).await;
+            volume.managed = is_known.then(|| key.clone());
+            new.push(volume.size.filter(|_| !is_known).map(|size| (key, size)));
+        }
+        let bytes = new
+            .iter()
+            .flatten()
+            .fold(0_u64, |sum, (_, size)| sum.saturating_add(size.0));
+        if bytes > 0 {
+            let node = app
+                .control
+                .read(|s| volumes::place(s, &self.nodes(s, usize::MAX)?, self.namespace, bytes))
+                .await?;
+            for (volume, new) in self.attached.volumes.iter_mut().zip(new) {
+                if let Some((key, size)) = new {
+                    volumes::change(app, node, &key, Some(size)).await?;
+                    volume.managed = Some(key);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// So many of the nodes that could run it, whether or not they are there now.
+    fn nodes(&self, state: &State, most: usize) -> Answered<Vec<NodeId>> {
+        let mut attached = self.attached.clone();
+        attached.paths.extend_from_slice(self.paths);
+        attached
+            .volumes
+            .retain(|volume| volume.size.is_none() || volume.managed.is_some());
+        let misfit = |node: &NodeRecord| {
+            // Room can be made on a disk, and a node that offers nothing now may later.
+            let has = Resources {
+                disk: node.facts.disk.max(node.capacity.disk),
+                ..node.capacity
+            };
+            let size = (has.cpu.0 > 0 && !self.resources.fits(&has)).then(|| {
+                format!(
+                    "has only {} in all (`resources`)",
+                    prism_scheduler::lacking(&self.resources, &has)
+                )
+            });
+            lacks(node, self.image, self.isolation)
+                .or_else(|| lacks_attached(node, &attached))
+                .or(size)
+        };
+        let all = || state.nodes().map(|node| node.record());
+        let fitting: Vec<NodeId> = all()
+            .filter(|node| misfit(node).is_none())
+            .take(most)
+            .map(|node| node.id)
+            .collect();
+        if !fitting.is_empty() || all().next().is_none() {
+            return Ok(fitting);
+        }
+        let reasons: Vec<String> = all()
+            .take(3)
+            .filter_map(|node| Some(format!("{} {}", node.name, misfit(node)?)))
+            .collect();
+        Err(Refusal::invalid(format!(
+            "no machine that is there can run it: {}; nothing was submitted",
+            reasons.join("; ")
+        )))
+    }
+}

@@ -1,0 +1,115 @@
+//! `/contents`: files of projects and environments. They go to the leader's own node, and from there to the other servers.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{ContentsOffer, MissingContent, Page};
+use prism_link::{DataAnswer, DataCall, NodeError, Opaque};
+use prism_spec::JobSpec;
+use prism_types::{JobId, Reason, Rejection};
+
+use crate::answer;
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+
+/// How long a submission waits for the other servers' copies; they go on after that.
+const COPIES: std::time::Duration = std::time::Duration::from_secs(10);
+
+async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
+    match app
+        .control
+        .data_nodes()
+        .await
+        .first()
+        .filter(|node| node.is_server)
+    {
+        Some(own) => own.service.data(call).await,
+        None => Err(Rejection::retryable(
+            Reason::NotLeader,
+            "the server's own node is not there yet; try again",
+        )),
+    }
+}
+
+pub(crate) async fn missing(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, offer) = (app.namespace(ask).await?, ask.json::<ContentsOffer>()?);
+    let DataAnswer::Missing(missing) =
+        call(app, DataCall::Missing(namespace, offer.sha256)).await?
+    else {
+        return Err(Refusal::new(
+            Reason::Internal,
+            "the node's answer is to another question",
+        ));
+    };
+    answer::json(&Page {
+        items: missing
+            .into_iter()
+            .map(|(sha256, offset)| MissingContent { sha256, offset })
+            .collect(),
+        next: None,
+    })
+}
+
+pub(crate) async fn write(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let namespace = app.namespace(ask).await?;
+    let line = ask
+        .body
+        .split_inclusive(|byte| *byte == b'\n')
+        .next()
+        .filter(|line| line.len() < 64 << 10)
+        .unwrap_or_default();
+    let batch = serde_json::from_slice(line).map_err(|e| {
+        Refusal::invalid(format!(
+            "the first line is no list of at most 256 pieces: {e}"
+        ))
+    })?;
+    call(
+        app,
+        DataCall::Write(namespace, batch, Opaque(ask.body.slice(line.len()..))),
+    )
+    .await?;
+    Ok(answer::nothing())
+}
+
+fn hold(spec: &JobSpec, job: Option<JobId>) -> DataCall {
+    DataCall::Hold(
+        spec.namespace.clone(),
+        spec.project
+            .trees
+            .iter()
+            .map(|tree| tree.sha256.clone())
+            .collect(),
+        job,
+    )
+}
+
+/// Refuses a job whose trees are not whole.
+pub(crate) async fn check(app: &App, spec: &JobSpec) -> Answered<()> {
+    if !spec.project.trees.is_empty() {
+        call(app, hold(spec, None))
+            .await
+            .map_err(|e| crate::admission::about("trees", e))?;
+    }
+    Ok(())
+}
+
+/// Has every server keep them for a job.
+pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
+    if spec.project.trees.is_empty() && !spec.has_outputs() {
+        return;
+    }
+    let mut copies = Vec::new();
+    for server in app
+        .control
+        .data_nodes()
+        .await
+        .into_iter()
+        .filter(|node| node.is_server)
+    {
+        let call = hold(spec, Some(job));
+        copies.push(tokio::spawn(async move {
+if let Err(e) = server.service.data(call).await { tracing::warn!(%job, node = %server.id, error = %e, "a server has no copy of a job's files"); }
+}));
+    }
+    let _they_go_on = tokio::time::timeout(COPIES, futures::future::join_all(copies)).await;
+}

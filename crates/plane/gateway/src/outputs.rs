@@ -1,0 +1,208 @@
+//! `/jobs/{id}/files`: what tasks have left, from the node that ran each, or through another from the bucket.
+
+use axum::body::Body;
+use axum::http::Response;
+use axum::http::{HeaderValue, StatusCode, header};
+use prism_api::{OutputFile, Page, TaskFiles};
+use prism_control::DataNode;
+use prism_link::DataCall;
+use prism_spec::{Manifest, Piece};
+use prism_types::{JobId, Reason, TaskRef, TaskState};
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::tasks::{self, TaskRow};
+use crate::{answer, jobs, list, stream};
+
+/// Nodes that are asked for one task's files.
+const ASKED_MAX: usize = 4;
+/// A page ends with the task that brings it to so many files.
+const FILES_MAX: usize = 5_000;
+
+/// The job, and its number of tasks.
+async fn job(app: &App, ask: &Ask) -> Answered<(JobId, u32)> {
+    let text = ask.param("id")?;
+    let (id, spec) = app
+        .control
+        .read(|s| {
+            jobs::find(s, text, &ask.sight(), false).map(|job| (job.id(), job.spec().clone()))
+        })
+        .await?;
+    match ask.query.number("task") {
+        _ if !spec.has_outputs() => Err(Refusal::invalid(format!(
+            "{} has no `outputs`, so no files of its tasks are kept",
+            spec.name
+        ))),
+        Some(task) if task >= spec.task_count().into() => Err(Refusal::not_found(format!(
+            "{} has no task {task}",
+            spec.name
+        ))),
+        _ => Ok((id, spec.task_count())),
+    }
+}
+
+/// A task's files and who has them; `None` if none were to be kept.
+async fn find(
+    app: &App,
+    job: JobId,
+    row: &TaskRow,
+) -> Result<Option<(Manifest, DataNode)>, String> {
+    let Some(own) = row
+        .task
+        .node
+        .filter(|_| row.task.state.is_final())
+        .map(Some)
+        .or((row.task.state == TaskState::Completed).then_some(None))
+    else {
+        return Ok(None);
+    };
+    let (mut nodes, task) = (
+        app.control.data_nodes().await,
+        TaskRef {
+            job,
+            index: row.task.index,
+            attempt: row.task.attempt,
+        },
+    );
+    nodes.sort_by_key(|node| Some(node.id) != own);
+    let mut why = "no bucket has them".to_owned();
+    for node in nodes.into_iter().take(ASKED_MAX) {
+        match node.service.data(DataCall::Outputs(task)).await {
+            Ok(answer) => return Ok(Some((Manifest::parse(&answer.into_bytes())?, node))),
+            Err(e) if e.reason != Reason::NotFound => why = e.message,
+            Err(_) if Some(node.id) == own && row.task.state != TaskState::Completed => {
+                return Ok(None);
+            }
+            Err(_) => {}
+        }
+    }
+    Err(format!(
+        "its node {} is not connected or has lost them, and {why}",
+        row.node.as_deref().unwrap_or("of that time")
+    ))
+}
+
+pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (id, count) = job(app, ask).await?;
+    let only = ask.query.number("task").map(|task| task as u32);
+    let mut next = only.or(list::cursor(ask, "f")?).unwrap_or(0);
+    let (mut items, mut listed) = (Vec::new(), 0);
+    for row in tasks::rows(app, id, next, only.map_or(list::limit(ask)?, |_| 1)).await {
+        next = row.task.index + 1;
+        let manifest = match find(app, id, &row).await {
+            Ok(None) => continue,
+            Ok(Some((manifest, _))) => manifest,
+            Err(why) => Manifest {
+                refused: vec![why],
+                ..Manifest::default()
+            },
+        };
+        let files = manifest
+            .files()
+            .map(|(sha256, file)| OutputFile {
+                path: file.path.clone(),
+                size: file.size,
+                sha256: sha256.to_owned(),
+                executable: file.executable,
+            })
+            .collect();
+        items.push(TaskFiles {
+            task: row.task.index,
+            files,
+            missing: manifest.missing,
+            problem: jobs::some(&manifest.refused.join("; ")),
+        });
+        listed += manifest.entries.len();
+        if listed >= FILES_MAX {
+            break;
+        }
+    }
+    answer::json(&Page {
+        items,
+        next: (only.is_none() && next < count).then(|| format!("f.{next}")),
+    })
+}
+
+/// The bytes that a `Range` of one part names; empty if the file has none of them. Any other is ignored, as HTTP allows.
+fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
+    Some(
+        match range.strip_prefix("bytes=")?.trim().split_once('-')? {
+            ("", last) => size.saturating_sub(last.parse().ok()?)..size,
+            (first, "") => first.parse().ok()?..size,
+            (first, last) => {
+                first.parse().ok()?..last.parse::<u64>().ok()?.saturating_add(1).min(size)
+            }
+        },
+    )
+}
+
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (id, _) = job(app, ask).await?;
+    let (task, path) = (
+        ask.query.number("task").unwrap_or(0) as u32,
+        ask.query.text("path").unwrap_or_default(),
+    );
+    let absent = || Refusal::not_found(format!("task {task} has left no file {path:?}"));
+    let row = tasks::rows(app, id, task, 1)
+        .await
+        .pop()
+        .ok_or_else(absent)?;
+    let (manifest, node) = find(app, id, &row)
+        .await
+        .map_err(|why| Refusal::new(Reason::Lost, why))?
+        .ok_or_else(absent)?;
+    let (sha256, file) = manifest
+        .files()
+        .find(|(_, file)| file.path == path)
+        .ok_or_else(absent)?;
+    let (size, tag) = (file.size, format!("\"{sha256}\""));
+    let asked = ask
+        .range
+        .as_ref()
+        .filter(|(_, of)| of.as_ref().is_none_or(|of| *of == tag))
+        .and_then(|(range, _)| part(range, size));
+    if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
+        return Err(
+            Refusal::invalid(format!("the range is outside the file's {size} bytes"))
+                .with_status(416),
+        );
+    }
+    let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
+    let mut piece = Piece::rest(sha256, size, start);
+    let mut response = stream::answer(app, "application/octet-stream", |sink| async move {
+        while piece.offset < end {
+            piece.length = (end - piece.offset).min(4 * sink.piece() as u64);
+            let data = node
+                .service
+                .data(DataCall::Output(id, piece.clone()))
+                .await
+                .map(|answer| answer.into_bytes())
+                .unwrap_or_default();
+            piece.offset += piece.length;
+            if data.len() as u64 != piece.length || sink.send(data).await.is_err() {
+                return sink
+                    .break_off("the node does not give the rest of the file")
+                    .await;
+            }
+        }
+    });
+    let mut headers = vec![
+        (header::ETAG, tag),
+        (header::ACCEPT_RANGES, "bytes".to_owned()),
+        (header::CONTENT_LENGTH, (end - start).to_string()),
+    ];
+    if asked.is_some() {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        headers.push((
+            header::CONTENT_RANGE,
+            format!("bytes {start}-{}/{size}", end - 1),
+        ));
+    }
+    response.headers_mut().extend(
+        headers
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?))),
+    );
+    Ok(response)
+}

@@ -1,0 +1,138 @@
+//! `/pulls`: images from registries. A name becomes a digest once, so that all nodes run the same.
+
+use axum::body::Body;
+use axum::http::Response;
+use futures::future::join_all;
+use prism_api::{ImagePull, ImageView, PullView};
+use prism_link::{DataAnswer, DataCall, NodeError};
+use prism_state::Subject;
+use prism_types::{Reason, Rejection};
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::images::{NODE_WAIT, nodes};
+use crate::refuse::{Answered, Refusal};
+use crate::{answer, list};
+
+/// Nodes that are asked; a server may have no way to the registry.
+const ASKED_MAX: usize = 2;
+
+/// The name with its digest.
+pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String, NodeError> {
+    let (mut nodes, mut first) = (app.control.data_nodes().await, None);
+    nodes.dedup_by_key(|node| node.is_server);
+    for node in nodes.iter().take(ASKED_MAX) {
+        match node
+            .service
+            .data(DataCall::Resolve(name.to_owned(), anew))
+            .await
+        {
+            Ok(DataAnswer::Image(pinned)) => return Ok(pinned),
+            other => first = first.or(other.err()),
+        }
+    }
+    let why = first.map_or("none is connected".to_owned(), |e| e.message);
+    Err(Rejection::new(
+        Reason::Invalid,
+        format!(
+            "no node has or can get {name}: {why}; an archive is given to them with: prismctl image load FILE"
+        ),
+    ))
+}
+
+pub(crate) async fn pull(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let body: ImagePull = ask.json()?;
+    let nodes = nodes(app, body.node.as_deref()).await?;
+    let name = resolve(app, &body.name, true).await?;
+    // The others get it from the first.
+    for turn in nodes[..1].chunks(1).chain(nodes[1..].chunks(4)) {
+        let pulls: Vec<_> = turn
+            .iter()
+            .map(|node| {
+                app.on_node(
+                    ask,
+                    Subject::Cluster,
+                    node.service.data(DataCall::Pull(name.clone())),
+                )
+            })
+            .collect();
+        for (node, done) in turn.iter().zip(join_all(pulls).await) {
+            done.map_err(|e| Rejection {
+                message: format!(
+                    "image {} on {}: {}",
+                    body.name, node.name, e.rejection.message
+                ),
+                ..e.rejection
+            })?;
+        }
+    }
+    answer::json(&ImageView {
+        name,
+        nodes: nodes.into_iter().map(|node| node.name).collect(),
+    })
+}
+
+/// What the nodes say in time to a call that is answered with usage, each with its node's name.
+pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
+    let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
+    let asked: Vec<_> = nodes
+        .iter()
+        .map(|node| tokio::time::timeout(NODE_WAIT, node.service.data(call.clone())))
+        .collect();
+    for (node, answer) in nodes.iter().zip(join_all(asked).await) {
+        if let Ok(Ok(DataAnswer::Usage(each))) = answer {
+            all.extend(each.into_iter().map(|(name, done, total)| PullView {
+                name,
+                node: node.name.clone(),
+                done,
+                total,
+            }));
+        }
+    }
+    all
+}
+
+pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (mut all, key) = (usage(app, DataCall::Pulls).await, |pull: &PullView| {
+        format!("{}.{}", pull.node, pull.name)
+    });
+    all.sort_by_key(key);
+    answer::json(&list::slice(ask, all, "u", key)?)
+}
+
+pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let name = ask.param("name")?;
+    let short = |name: &str| {
+        name.trim_start_matches("docker.io/")
+            .trim_start_matches("library/")
+            .trim_end_matches(":latest")
+            .to_owned()
+    };
+    let uses = |job: &prism_state::Job| {
+        !job.record().state.is_final()
+            && matches!(&job.spec().image, prism_spec::ImageRef::Named(own) if short(own) == short(name))
+    };
+    if app.control.read(|s| s.jobs().any(uses)).await {
+        return Err(Refusal::new(
+            Reason::Conflict,
+            format!("a job that is not over uses {name}"),
+        ));
+    }
+    let mut answer = Err(Refusal::not_found(format!(
+        "no node that is connected has the image {name}"
+    )));
+    for node in nodes(app, None).await? {
+        match app
+            .on_node(
+                ask,
+                Subject::Cluster,
+                node.service.data(DataCall::RemoveImage(name.to_owned())),
+            )
+            .await
+        {
+            Err(e) if e.rejection.reason == Reason::NotFound => {}
+            done => answer = Ok(done.map(|_| answer::nothing())?),
+        }
+    }
+    answer
+}

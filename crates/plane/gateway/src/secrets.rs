@@ -1,0 +1,88 @@
+//! `/secrets`: values go in, and come out only on the nodes.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::SecretView;
+use prism_spec::{SecretUse, limits};
+use prism_state::{Command, SecretRecord};
+use prism_types::Name;
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::{answer, list};
+
+fn view(secret: &SecretRecord) -> SecretView {
+    SecretView {
+        name: secret.name.clone(),
+        namespace: secret.namespace.to_string(),
+        updated: secret.updated,
+    }
+}
+
+async fn named(app: &App, ask: &Ask) -> Answered<(Name, String)> {
+    let name = ask.param("name")?;
+    SecretUse::check_name(name).map_err(Refusal::invalid)?;
+    Ok((app.namespace(ask).await?, name.to_owned()))
+}
+
+pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let is_meant = |secret: &&SecretRecord| {
+        ask.sees(&secret.namespace)
+            && ask
+                .query
+                .text("namespace")
+                .is_none_or(|only| only == secret.namespace.as_str())
+    };
+    let mut all: Vec<_> = app
+        .control
+        .read(|s| s.secrets().filter(is_meant).map(view).collect())
+        .await;
+    let key = |secret: &SecretView| format!("{}.{}", secret.namespace, secret.name);
+    all.sort_by_key(key);
+    answer::json(&list::slice(ask, all, "x", key)?)
+}
+
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, ask).await?;
+    let found = app
+        .control
+        .read(|s| s.secret(&namespace, &name).map(view))
+        .await;
+    answer::json(&found.ok_or_else(|| {
+        Refusal::not_found(format!(
+            "there is no secret {name} in namespace {namespace}"
+        ))
+    })?)
+}
+
+pub(crate) async fn set(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, ask).await?;
+    if !(1..=limits::SECRET_MAX).contains(&ask.body.len()) {
+        return Err(Refusal::invalid(format!(
+            "a secret has 1 to {} bytes",
+            limits::SECRET_MAX
+        )));
+    }
+    let secret = SecretRecord {
+        sealed: app.control.seal(&namespace, &name, &ask.body).await?,
+        updated: app.control.now(),
+        namespace,
+        name,
+    };
+    let view = view(&secret);
+    // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
+    ask.effect.record(
+        app.control
+            .propose_for(Command::SetSecret(secret), None, ask.origin())
+            .await,
+    )?;
+    answer::json(&view)
+}
+
+pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, ask).await?;
+    app.propose(ask, Command::RemoveSecret(namespace, name))
+        .await?;
+    Ok(answer::nothing())
+}

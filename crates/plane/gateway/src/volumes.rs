@@ -1,0 +1,265 @@
+//! `/volumes`. A managed one is a folder of one node, and the cluster knows of it by what that node offers.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{VolumeCreate, VolumeView};
+use prism_link::DataCall;
+use prism_spec::{Attachments, NamedVolume};
+use prism_state::{State, Subject};
+use prism_types::{Bytes, Name, NodeId, Reason, offer};
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::{answer, list};
+
+/// How long a node may take to tell of a change.
+const TOLD: std::time::Duration = std::time::Duration::from_secs(10);
+/// Most of one namespace.
+const VOLUMES_MAX: usize = 1_000;
+
+/// Each managed one: its key, node and size.
+pub(crate) fn managed(state: &State) -> impl Iterator<Item = (&str, NodeId, Bytes)> {
+    state.nodes().map(|node| node.record()).flat_map(|node| {
+        node.labels.iter().filter_map(|(label, size)| {
+            Some((
+                label.strip_prefix(offer::MANAGED)?,
+                node.id,
+                size.parse().ok()?,
+            ))
+        })
+    })
+}
+
+pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
+    managed(state)
+        .find(|(own, ..)| *own == key)
+        .map(|(_, node, size)| (node, size))
+}
+
+/// Gives a volume a size or removes it, and waits until the state says so.
+pub(crate) async fn change(
+    app: &App,
+    node: NodeId,
+    key: &str,
+    size: Option<Bytes>,
+) -> Answered<()> {
+    let away = || {
+        Refusal::new(
+            Reason::Lost,
+            "the volume's node does not answer; see prismctl node ls",
+        )
+    };
+    let call = size.map_or(DataCall::RemoveVolume(key.to_owned()), |size| {
+        DataCall::CreateVolume(key.to_owned(), size)
+    });
+    let (mut changed, end) = (app.control.changed(), tokio::time::Instant::now() + TOLD);
+    app.control.node(node).ok_or_else(away)?.data(call).await?;
+    while app
+        .control
+        .read(|s| find(s, key))
+        .await
+        .map(|(_, size)| size)
+        != size
+    {
+        tokio::time::timeout_at(end, changed.changed())
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(away)?;
+    }
+    Ok(())
+}
+
+/// Of these nodes the open one with most room, if that and the namespace's quota are enough.
+pub(crate) fn place(
+    state: &State,
+    among: &[NodeId],
+    namespace: &Name,
+    more: u64,
+) -> Answered<NodeId> {
+    let own: Vec<u64> = managed(state)
+        .filter(|(key, ..)| key.split('.').next() == Some(namespace.as_str()))
+        .map(|(.., size)| size.0)
+        .collect();
+    let quota = state
+        .namespace(namespace)
+        .and_then(|record| record.quota.disk);
+    if own.len() >= VOLUMES_MAX
+        || quota.is_some_and(|quota| own.iter().sum::<u64>().saturating_add(more) > quota.0)
+    {
+        return Err(Refusal::invalid(format!(
+            "volumes: those of namespace {namespace} would be more than {VOLUMES_MAX}, or than its quota of disk"
+        )));
+    }
+    let open = among
+        .iter()
+        .filter_map(|id| state.node(*id))
+        .filter(|node| node.is_open() && node.free().disk.0 >= more);
+    open.max_by_key(|node| node.free().disk)
+        .map(|node| node.record().id)
+        .ok_or_else(|| {
+            Refusal::invalid(format!(
+                "volumes: no node that is open to it has {} of disk free",
+                Bytes(more)
+            ))
+        })
+}
+
+/// Each with the key of a managed one.
+fn views(state: &State) -> Vec<(String, VolumeView)> {
+    let mut all = Vec::new();
+    for node in state.nodes().map(|node| node.record()) {
+        for (label, value) in &node.labels {
+            let Some((kind @ ("volume" | "managed"), key)) = label
+                .strip_prefix(offer::PREFIX)
+                .and_then(|rest| rest.split_once('.'))
+            else {
+                continue;
+            };
+            let mut parts = key.split('.').map(str::to_owned);
+            all.push((
+                key.to_owned(),
+                VolumeView {
+                    namespace: (kind == "managed").then(|| parts.next()).flatten(),
+                    name: parts.next().unwrap_or_default(),
+                    owner: parts.next(),
+                    node: node.name.to_string(),
+                    size: value.parse().ok(),
+                    used: None,
+                    read_only: value == "ro",
+                },
+            ));
+        }
+    }
+    all
+}
+
+pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let is_meant = |name: &String| {
+        name.parse().is_ok_and(|name| ask.sees(&name))
+            && ask.query.text("namespace").is_none_or(|only| only == name)
+    };
+    let (all, usage) = (
+        app.control.read(views).await,
+        crate::pulls::usage(app, DataCall::Volumes).await,
+    );
+    let all = all.into_iter().map(|(key, view)| VolumeView {
+        used: usage
+            .iter()
+            .find(|told| told.name == key)
+            .map(|told| told.done),
+        ..view
+    });
+    let mut all: Vec<_> = all
+        .filter(|view| view.namespace.as_ref().is_none_or(is_meant))
+        .collect();
+    let key = |view: &VolumeView| {
+        format!(
+            "{}.{}.{}",
+            view.name,
+            view.node,
+            view.owner
+                .as_deref()
+                .or(view.namespace.as_deref())
+                .unwrap_or_default()
+        )
+    };
+    all.sort_by_key(key);
+    answer::json(&list::slice(ask, all, "v", key)?)
+}
+
+async fn named(app: &App, ask: &Ask) -> Answered<(Name, String)> {
+    let (namespace, name) = (
+        app.namespace(ask).await?,
+        ask.param("name")?
+            .parse::<Name>()
+            .map_err(|e| Refusal::invalid(e.to_string()))?,
+    );
+    let key = NamedVolume::key(&namespace, &name, None);
+    Ok((namespace, key))
+}
+
+pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let ((namespace, key), body) = (named(app, ask).await?, ask.json::<VolumeCreate>()?);
+    if body.size < Bytes::mib(1) {
+        return Err(Refusal::invalid(
+            "size: expected at least 1Mi; a number without a unit is bytes",
+        ));
+    }
+    let _turn = app.volumes.lock().await;
+    let mut among: Vec<NodeId> = app
+        .control
+        .data_nodes()
+        .await
+        .iter()
+        .map(|node| node.id)
+        .collect();
+    let choose = |s: &State| {
+        let (asked, known) = (
+            body.node
+                .as_ref()
+                .map(|node| s.find_node(node))
+                .transpose()?,
+            find(s, &key),
+        );
+        among.retain(|id| {
+            asked.is_none_or(|node| node.record().id == *id)
+                && known.is_none_or(|(node, _)| node == *id)
+        });
+        place(
+            s,
+            &among,
+            &namespace,
+            body.size
+                .0
+                .saturating_sub(known.map_or(0, |(_, size)| size.0)),
+        )
+    };
+    let node = app.control.read(choose).await?;
+    app.on_node(ask, Subject::Namespace(namespace), async {
+        change(app, node, &key, Some(body.size))
+            .await
+            .map_err(|e| e.rejection)
+    })
+    .await?;
+    answer::json(
+        &app.control
+            .read(views)
+            .await
+            .into_iter()
+            .find(|(own, _)| *own == key)
+            .map(|(_, view)| view),
+    )
+}
+
+pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, key) = named(app, ask).await?;
+    let _turn = app.volumes.lock().await;
+    let uses = |attached: &Attachments| {
+        attached
+            .volumes
+            .iter()
+            .any(|volume| volume.managed.as_ref() == Some(&key))
+    };
+    let unused = |s: &State| {
+        let job = s
+            .jobs()
+            .find(|job| !job.record().state.is_final() && uses(&job.spec().attached))
+            .map(|job| format!("job {}", job.spec().name));
+        let sandbox = s
+            .sandboxes()
+            .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
+            .map(|it| format!("sandbox {}", it.id));
+        match job.or(sandbox) {
+Some(user) => Err(Refusal::new(Reason::Conflict, format!("{user} uses it"))),
+None => find(s, &key).ok_or_else(|| Refusal::not_found(format!("namespace {namespace} keeps no such volume; one with an owner is removed with that"))),
+}
+    };
+    let (node, _) = app.control.read(unused).await?;
+    app.on_node(ask, Subject::Namespace(namespace), async {
+        change(app, node, &key, None).await.map_err(|e| e.rejection)
+    })
+    .await?;
+    Ok(answer::nothing())
+}

@@ -1,0 +1,223 @@
+//! The files that tasks leave. `kept/JOB` has `rule.json`, a manifest for each attempt, and in `files` a link to each content. A bucket has
+//! the last two beneath `JOB`; `unsent` names the manifests that it lacks. Blocking.
+
+mod walk;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use prism_content::{entries, private_dir, replace};
+use prism_spec::{JobSpec, Manifest, Outputs, Piece, limits};
+use prism_types::{ExitStatus, JobId, Name, Reason, RunReport, TaskRef};
+use serde::{Deserialize, Serialize};
+
+use crate::Config;
+use crate::outcome::add;
+use crate::session::Shared;
+use crate::staging::{kept, store};
+
+/// For tasks that end before their job is known again.
+#[derive(Serialize, Deserialize)]
+struct Rule {
+    namespace: Name,
+    outputs: Outputs,
+    aggregate: Option<u32>,
+    bytes_max: u64,
+}
+
+pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Result<()> {
+    if spec.project.outputs.paths.is_empty() {
+        return Ok(());
+    }
+    let rule = Rule {
+        namespace: spec.namespace.clone(),
+        outputs: spec.project.outputs.clone(),
+        aggregate: spec.sweep().and_then(|sweep| sweep.aggregate_index()),
+        bytes_max: spec.resources.disk.max(crate::launch::UNASKED_DISK).0,
+    };
+    replace(
+        &kept(config, job.0).join("rule.json"),
+        &serde_json::to_vec(&rule)?,
+    )
+}
+
+fn rule(config: &Config, job: JobId) -> Option<Rule> {
+    serde_json::from_slice(&fs::read(kept(config, job.0).join("rule.json")).ok()?).ok()
+}
+
+fn manifest_name(task: TaskRef) -> String {
+    format!("{}.{}.json", task.index, task.attempt)
+}
+
+/// Keeps what a task has left, before its scratch directory goes. One whose files cannot be kept has not ended well.
+pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut RunReport) {
+    let Some(rule) = rule(&shared.config, task.job) else {
+        return;
+    };
+    match report.failure() {
+        // A beam that is stopped, or whose time is over, may be the best.
+        None | Some(Reason::Cancelled | Reason::Timeout) => {}
+        Some(Reason::StartFailed) => return,
+        Some(_) if rule.outputs.on_failure => {}
+        Some(_) => return,
+    }
+    let manifest = collect(shared, task, scratch, &rule).unwrap_or_else(|e| Manifest {
+        refused: vec![format!("they could not be kept: {e}")],
+        ..Manifest::default()
+    });
+    if !manifest.missing.is_empty() && report.failure().is_none() {
+        add(
+            &mut report.detail,
+            &format!("outputs: it wrote no {}", manifest.missing.join(", ")),
+        );
+    }
+    if !manifest.refused.is_empty() {
+        add(
+            &mut report.detail,
+            &format!("outputs: {}", manifest.refused.join("; ")),
+        );
+        if report.exit == ExitStatus::Code(0) {
+            report.exit = ExitStatus::Code(1);
+        }
+    }
+    if let Err(e) = send(&shared.config, task.job, &manifest_name(task)) {
+        add(
+            &mut report.detail,
+            &format!(
+                "outputs: they were not in the bucket when it ended, and its node keeps trying: {e}"
+            ),
+        );
+    }
+}
+
+fn collect(shared: &Shared, task: TaskRef, scratch: &Path, rule: &Rule) -> io::Result<Manifest> {
+    let (config, dir) = (&shared.config, kept(&shared.config, task.job.0));
+    let (path, files, scope) = (
+        dir.join(manifest_name(task)),
+        dir.join("files"),
+        store(config).scope(rule.namespace.as_str())?,
+    );
+    // Its end is told again after a restart.
+    if let Ok(bytes) = fs::read(&path) {
+        return Manifest::parse(&bytes).map_err(io::Error::other);
+    }
+    private_dir(&files)?;
+    let top = Some(scratch.join("upper"))
+        .filter(|upper| upper.exists())
+        .unwrap_or_else(|| scratch.to_owned());
+    let walk = || {
+        walk::collect(
+            &top.join("work"),
+            &rule.outputs.paths,
+            rule.bytes_max,
+            &|file| scope.adopt(file, &files),
+        )
+    };
+    let mut manifest = match walk() {
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => shared
+            .files
+            .reclaim(&top)
+            .map_err(io::Error::other)
+            .and_then(|()| walk())?,
+        walked => walked?,
+    };
+    manifest
+        .missing
+        .retain(|_| rule.aggregate != Some(task.index));
+    File::open(files)?.sync_all()?;
+    if config.offers.bucket.is_some() {
+        replace(&unsent(config, task.job, &manifest_name(task)), b"")?;
+    }
+    replace(&path, &manifest.to_bytes()).map(|()| manifest)
+}
+
+fn unsent(config: &Config, job: JobId, name: &str) -> PathBuf {
+    config.data_dir.join("unsent").join(format!("{job}.{name}"))
+}
+
+fn send(config: &Config, job: JobId, name: &str) -> io::Result<()> {
+    let (dir, mark) = (kept(config, job.0), unsent(config, job, name));
+    let Some(bucket) = config.offers.bucket.as_ref().filter(|_| mark.exists()) else {
+        return Ok(());
+    };
+    if dir.join(name).exists() {
+        for (sha256, _) in Manifest::parse(&fs::read(dir.join(name))?)
+            .map_err(io::Error::other)?
+            .files()
+        {
+            bucket.put(
+                &format!("{job}/files/{sha256}"),
+                &dir.join("files").join(sha256),
+            )?;
+        }
+        bucket.put(&format!("{job}/{name}"), &dir.join(name))?;
+    } else if dir.exists() {
+        return Ok(());
+    }
+    let _sent_twice_at_once = fs::remove_file(mark);
+    Ok(())
+}
+
+/// Tries again what the bucket has not taken.
+pub(crate) fn send_unsent(config: &Config) {
+    for (mark, _) in entries(&config.data_dir.join("unsent")) {
+        if let Some((Ok(job), name)) = mark.split_once('.').map(|(job, name)| (job.parse(), name))
+            && let Err(e) = send(config, job, name)
+        {
+            return tracing::warn!(error = %e, "the bucket does not take outputs; trying again in a minute");
+        }
+    }
+}
+
+/// From here, or else from the bucket.
+fn read(config: &Config, job: JobId, name: &str, offset: u64, most: u64) -> io::Result<Vec<u8>> {
+    match (
+        File::open(kept(config, job.0).join(name)),
+        &config.offers.bucket,
+    ) {
+        (Ok(file), _) => {
+            let mut data =
+                vec![0; file.metadata()?.len().saturating_sub(offset).min(most) as usize];
+            file.read_exact_at(&mut data, offset).map(|()| data)
+        }
+        (Err(_), Some(bucket)) => bucket.get(&format!("{job}/{name}"), offset, most),
+        (Err(e), None) => Err(e),
+    }
+}
+
+pub(crate) fn manifest(config: &Config, task: TaskRef) -> io::Result<Vec<u8>> {
+    read(
+        config,
+        task.job,
+        &manifest_name(task),
+        0,
+        limits::MANIFEST_MAX,
+    )
+}
+
+pub(crate) fn piece(config: &Config, job: JobId, piece: &Piece) -> io::Result<Vec<u8>> {
+    let length =
+        Piece::checked_length(std::slice::from_ref(piece)).ok_or(io::ErrorKind::InvalidData)?;
+    read(
+        config,
+        job,
+        &format!("files/{}", piece.sha256),
+        piece.offset,
+        length.min(prism_spec::BATCH_BYTES),
+    )
+}
+
+pub(crate) fn remove(config: &Config, job: JobId) -> io::Result<()> {
+    if let Some(rule) = rule(config, job) {
+        store(config)
+            .scope(rule.namespace.as_str())?
+            .release(&kept(config, job.0).join("files"));
+    }
+    config
+        .offers
+        .bucket
+        .as_ref()
+        .map_or(Ok(()), |bucket| bucket.remove(&job.to_string()))
+}

@@ -1,0 +1,152 @@
+//! Finds the outputs in what a task has written. Nothing of it runs any more, and no link in there is followed by the kernel: it would be
+//! followed on the host.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+use prism_spec::{Manifest, ManifestEntry, TASK_DIR, limits};
+use prism_types::TimeMs;
+
+/// What the list of them may take: it goes to a server in one message.
+const LIST_MAX: usize = 8 << 20;
+const ENTRY: usize = 150;
+const LINKS_MAX: u32 = 40;
+const REFUSALS_TOLD: usize = 3;
+
+/// Keeps a file; answers its digest and size.
+type Keep<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
+
+/// Where a path leads, as the task saw it; `None` if that is out of its directory, or nowhere.
+fn resolve(top: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
+    let mut at = top.to_owned();
+    for part in path
+        .strip_prefix(top)
+        .or_else(|_| path.strip_prefix(TASK_DIR))
+        .ok()?
+        .components()
+    {
+        match part {
+            Component::Normal(name) => at.push(name),
+            Component::ParentDir if at != top => drop(at.pop()),
+            _ => return None,
+        }
+        if at.symlink_metadata().ok()?.is_symlink() {
+            *links = links.checked_sub(1)?;
+            at = resolve(top, &at.parent()?.join(fs::read_link(&at).ok()?), links)?;
+        }
+    }
+    Some(at)
+}
+
+/// Whether a pattern names a path or a folder above it.
+fn names(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
+    let as_in_shells = MatchOptions {
+        require_literal_separator: true,
+        require_literal_leading_dot: true,
+        case_sensitive: true,
+    };
+    path.ancestors()
+        .filter(|path| *path != Path::new(""))
+        .any(|path| {
+            path == Path::new(text)
+                || pattern.is_some_and(|pattern| pattern.matches_path_with(path, as_in_shells))
+        })
+}
+
+pub(super) fn collect(
+    top: &Path,
+    wanted: &[String],
+    bytes_max: u64,
+    keep: Keep<'_>,
+) -> io::Result<Manifest> {
+    let patterns: Vec<_> = wanted
+        .iter()
+        .map(|text| (text, Pattern::new(text).ok()))
+        .collect();
+    let mut manifest = Manifest {
+        missing: wanted.to_vec(),
+        ..Manifest::default()
+    };
+    let (mut found, mut bytes, mut listed) = (Vec::new(), 0_u64, 0);
+    let mut folders = Vec::from_iter(
+        top.symlink_metadata()?
+            .is_dir()
+            .then(|| (top.to_owned(), PathBuf::new())),
+    );
+    while let Some((folder, known_as)) = folders.pop() {
+        for entry in fs::read_dir(&folder)? {
+            let entry = entry?;
+            let (path, is_link) = (
+                known_as.join(entry.file_name()),
+                entry.file_type()?.is_symlink(),
+            );
+            let by: Vec<&String> = patterns
+                .iter()
+                .filter(|(text, pattern)| names(text, pattern.as_ref(), &path))
+                .map(|(text, _)| *text)
+                .collect();
+            if by.is_empty()
+                && !entry.file_type()?.is_dir()
+                && !wanted.iter().any(|text| Path::new(text).starts_with(&path))
+            {
+                continue;
+            }
+            let Some(real) = (if is_link {
+                resolve(top, &entry.path(), &mut { LINKS_MAX })
+            } else {
+                Some(entry.path())
+            }) else {
+                manifest.missing.retain(|text| !by.contains(&text));
+                manifest.refused.push(format!("{path:?} is a link to {:?}, which the task has not written in its directory: copy it there", fs::read_link(entry.path())?));
+                continue;
+            };
+            let meta = real.symlink_metadata()?;
+            if meta.is_dir() && !folder.starts_with(&real) {
+                folders.push((real, path.clone()));
+            } else if meta.is_file() && !by.is_empty() {
+                manifest.missing.retain(|text| !by.contains(&text));
+                bytes = bytes.saturating_add(if is_link { 0 } else { meta.len() });
+                match path.to_str().filter(|text| text.len() <= limits::PATH_MAX) {
+                    Some(text) if meta.len() <= bytes_max => {
+                        found.push((text.to_owned(), real, meta))
+                    }
+                    _ => manifest.refused.push(format!(
+                        "{path:?} is too large, or its name too long or not UTF-8"
+                    )),
+                }
+            }
+            listed += if by.is_empty() {
+                0
+            } else {
+                ENTRY + path.as_os_str().len()
+            };
+            if listed > LIST_MAX || bytes > bytes_max {
+                return Err(io::Error::other(
+                    "they are more than its `disk`, or than about 40,000 files: pack many into an archive",
+                ));
+            }
+        }
+    }
+    found.sort_by(|a, b| a.0.cmp(&b.0));
+    for (path, real, meta) in found {
+        let (sha256, size) = keep(&real)?;
+        let modified = TimeMs(
+            u64::try_from(meta.mtime())
+                .unwrap_or(0)
+                .saturating_mul(1_000),
+        );
+        manifest.entries.push(ManifestEntry {
+            path,
+            sha256: Some(sha256),
+            size,
+            executable: meta.mode() & 0o100 != 0,
+            modified,
+            link: None,
+        });
+    }
+    manifest.refused.truncate(REFUSALS_TOLD);
+    Ok(manifest)
+}

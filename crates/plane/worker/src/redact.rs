@@ -1,0 +1,145 @@
+//! Secrets that a task prints become stars, as many as they have bytes: for readers while it runs, and on disk when it is over.
+
+use std::io;
+use std::path::Path;
+
+use prism_link::{Chunk, Stream};
+use prism_types::JobId;
+
+use crate::{Config, logs};
+
+/// Shorter texts are in any output by chance.
+const SHORTEST: usize = 6;
+
+/// What is hidden of one job: each line of its secrets.
+#[derive(Default)]
+pub(crate) struct Redactor(Vec<Vec<u8>>);
+
+impl Redactor {
+    pub(crate) fn of(config: &Config, job: JobId) -> Self {
+        let values = crate::staging::secrets::values(config, job.0);
+        let lines = values.iter().flat_map(|value| {
+            value
+                .strip_prefix(b"\xef\xbb\xbf")
+                .unwrap_or(value)
+                .split(|byte| *byte == b'\n')
+        });
+        let mut all: Vec<Vec<u8>> = lines
+            .map(<[u8]>::trim_ascii)
+            .filter(|line| line.len() >= SHORTEST)
+            .map(Vec::from)
+            .collect();
+        let in_json: Vec<_> = all
+            .iter()
+            .filter_map(|line| serde_json::to_vec(str::from_utf8(line).ok()?).ok())
+            .collect();
+        all.extend(
+            in_json
+                .iter()
+                .map(|quoted| quoted[1..quoted.len() - 1].to_vec()),
+        );
+        Self(all)
+    }
+
+    /// Answers whether there was any.
+    fn hide(&self, data: &mut [u8]) -> bool {
+        let places = |secret| {
+            memchr::memmem::find_iter(data, secret).map(move |at| at..at + Vec::len(secret))
+        };
+        let found: Vec<_> = self.0.iter().flat_map(places).collect();
+        found
+            .iter()
+            .for_each(|place| data[place.clone()].fill(b'*'));
+        !found.is_empty()
+    }
+
+    pub(crate) fn text(&self, text: &mut String) {
+        let mut bytes = text.clone().into_bytes();
+        if self.hide(&mut bytes) {
+            *text = String::from_utf8_lossy(&bytes).into_owned();
+        }
+    }
+
+    /// [`logs::read`] of output that may grow: an end that could be the beginning of a secret is held back.
+    pub(crate) fn read(
+        &self,
+        dir: &Path,
+        stream: Stream,
+        offset: u64,
+        max: usize,
+    ) -> io::Result<Chunk> {
+        let Some(margin) = self.0.iter().map(Vec::len).max() else {
+            return logs::read(dir, stream, offset, max);
+        };
+        let around = logs::read(
+            dir,
+            stream,
+            offset.saturating_sub(margin as u64),
+            max.saturating_add(2 * margin),
+        )?;
+        let mut data = around.data.to_vec();
+        self.hide(&mut data);
+        let begun = (data.len().saturating_sub(margin)..data.len())
+            .find(|at| self.0.iter().any(|secret| secret.starts_with(&data[*at..])));
+        data.truncate(begun.unwrap_or(data.len()));
+        let data = data
+            .into_iter()
+            .skip(offset.saturating_sub(around.offset) as usize)
+            .take(max)
+            .collect();
+        Ok(Chunk {
+            offset: offset.max(around.offset),
+            data,
+            end: false,
+        })
+    }
+
+    /// Hides them in the files of a task that is over.
+    pub(crate) fn files(&self, dir: &Path) -> io::Result<()> {
+        for stream in [Stream::Stdout, Stream::Stderr]
+            .into_iter()
+            .filter(|_| !self.0.is_empty())
+        {
+            let segments = logs::segments(dir, stream)?;
+            let parts = segments
+                .iter()
+                .map(|(_, path)| std::fs::read(path))
+                .collect::<io::Result<Vec<_>>>()?;
+            let (mut all, mut at) = (parts.concat(), 0);
+            if self.hide(&mut all) {
+                for ((_, path), part) in segments.iter().zip(&parts) {
+                    io::Write::write_all(
+                        &mut std::fs::File::options().write(true).open(path)?,
+                        &all[at..at + part.len()],
+                    )?;
+                    at += part.len();
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_hidden_wherever_writes_and_reads_cut_it() {
+        let (dir, redactor) = (
+            tempfile::tempdir().unwrap(),
+            Redactor(vec![b"hunter22".to_vec()]),
+        );
+        let (printed, mut seen) = (b"a hunter22 hunts.", Vec::new());
+        for length in (0..=printed.len()).chain([printed.len(); 9]) {
+            std::fs::write(dir.path().join("stdout.0"), &printed[..length]).unwrap();
+            seen.extend(
+                redactor
+                    .read(dir.path(), Stream::Stdout, seen.len() as u64, 2)
+                    .unwrap()
+                    .data,
+            );
+        }
+        assert_eq!(seen, b"a ******** hunts.");
+    }
+}

@@ -1,0 +1,81 @@
+//! Answers to [`DataCall`]s. Blocking.
+
+use std::io::{self, ErrorKind};
+
+use prism_link::{ContentQuery, DataAnswer, DataCall, NodeError};
+use prism_types::{Reason, Rejection};
+
+use crate::outputs;
+use crate::session::Shared;
+use crate::staging::{self, images, volumes};
+
+pub(super) fn answer(shared: &Shared, call: DataCall) -> Result<DataAnswer, NodeError> {
+    let changes_offers = matches!(call, DataCall::RemoveImage(_) | DataCall::CreateVolume(..));
+    let answer = carry_out(shared, call);
+    if changes_offers {
+        shared.offers_changed.notify_one();
+    }
+    answer.map_err(|e| {
+        let reason = match e.kind() {
+            ErrorKind::NotFound => Reason::NotFound,
+            ErrorKind::ResourceBusy => Reason::Conflict,
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Reason::Pressure,
+            _ if e.raw_os_error().is_some() => Reason::Internal,
+            _ => Reason::Invalid,
+        };
+        Rejection::new(reason, e.to_string())
+    })
+}
+
+fn carry_out(shared: &Shared, call: DataCall) -> io::Result<DataAnswer> {
+    let config = &shared.config;
+    let scope = |name: &str| staging::store(config).scope(name);
+    let key = |id: u64| config.data_dir.join(format!("keys/{id:016x}"));
+    let done = |()| DataAnswer::Done;
+    match call {
+        DataCall::Missing(namespace, digests) => {
+            let (scope, mut missing) = (scope(namespace.as_str())?, Vec::new());
+            for sha256 in digests {
+                missing.extend(scope.missing_from(&sha256)?.map(|from| (sha256, from)));
+            }
+            Ok(DataAnswer::Missing(missing))
+        }
+        DataCall::Write(namespace, batch, data) => {
+            scope(namespace.as_str())?.write(&batch, &data.0).map(done)
+        }
+        DataCall::Content(name, ContentQuery::Size(sha256)) => Ok(DataAnswer::Size(
+            scope(&name)?.object(&sha256)?.metadata()?.len(),
+        )),
+        DataCall::Content(name, ContentQuery::Read(batch)) => {
+            scope(&name)?.read(&batch).map(DataAnswer::bytes)
+        }
+        DataCall::Hold(namespace, trees, job) => {
+            // So this node removes the job's files from the bucket, should those that ran it be gone by then.
+            job.map_or(Ok(()), |job| {
+                prism_content::private_dir(&staging::kept(config, job.0))
+            })?;
+            trees
+                .iter()
+                .try_for_each(|tree| staging::hold(shared, namespace.as_str(), tree, job).map(drop))
+                .map(done)
+        }
+        DataCall::Outputs(task) => outputs::manifest(config, task).map(DataAnswer::bytes),
+        DataCall::Output(job, piece) => outputs::piece(config, job, &piece).map(DataAnswer::bytes),
+        DataCall::Resolve(name, anew) => {
+            images::resolve(shared, &name, anew).map(DataAnswer::Image)
+        }
+        DataCall::Pull(name) => images::pull(shared, &name, None).map(done),
+        DataCall::Pulls => Ok(DataAnswer::Usage(images::progress(shared))),
+        DataCall::RemoveImage(name) => images::remove(shared, &name).map(done),
+        DataCall::CreateVolume(key, size) => volumes::create(shared, &key, size).map(done),
+        DataCall::RemoveVolume(key) => volumes::remove(shared, &key).map(done),
+        DataCall::Volumes => Ok(DataAnswer::Usage(
+            volumes::list(config)
+                .iter()
+                .map(|(key, size)| (key.clone(), volumes::taken(shared, key), size.0))
+                .collect(),
+        )),
+        DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
+        DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
+    }
+}

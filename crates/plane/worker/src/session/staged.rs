@@ -1,0 +1,269 @@
+//! The loop's side of staging: which jobs are ready, what is asked of the leader for the others, and volumes that have become too full.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use prism_link::{DataAnswer, ToControl};
+use prism_runtime::{Isolation, Launch, RuntimeError};
+use prism_spec::JobSpec;
+use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};
+use tokio::sync::mpsc;
+
+use super::Worker;
+use crate::staging::wants::{Asked, Wants};
+use crate::staging::{self, Staged, volumes};
+
+const AT_ONCE: usize = 8;
+/// For so long tasks fail by what has failed, before it is tried again.
+const FAILURE_HOLDS: Duration = Duration::from_millis(500);
+
+enum Stage {
+    Begun,
+    Ready(Staged),
+    Failed(String, Instant),
+}
+
+pub(super) enum News {
+    Asked(Asked),
+    Staged(JobId, Result<Staged, String>),
+    /// The volumes that hold too much, and how long counting took.
+    Counted(BTreeMap<String, (u64, String)>, Duration),
+}
+
+pub(super) struct Staging {
+    jobs: BTreeMap<JobId, Stage>,
+    /// Jobs that need it and are not ready.
+    unready: BTreeSet<JobId>,
+    asked: BTreeMap<u64, Asked>,
+    last_asked: u64,
+    wants: mpsc::Receiver<Asked>,
+    news: (mpsc::Sender<News>, mpsc::Receiver<News>),
+    /// `None` while volumes are being counted.
+    next_count: Option<Instant>,
+    overfull: BTreeMap<String, u64>,
+    /// Runs that were ended for a volume, and why.
+    ended: BTreeMap<RunId, String>,
+}
+
+impl Staging {
+    pub(super) fn new() -> (Self, Wants) {
+        let (ask, wants) = mpsc::channel(64);
+        let staging = Self {
+            jobs: BTreeMap::new(),
+            unready: BTreeSet::new(),
+            asked: BTreeMap::new(),
+            last_asked: 0,
+            wants,
+            news: mpsc::channel(64),
+            next_count: Some(Instant::now()),
+            overfull: BTreeMap::new(),
+            ended: BTreeMap::new(),
+        };
+        (staging, Wants(ask))
+    }
+
+    pub(super) async fn next(&mut self) -> Option<News> {
+        tokio::select! {
+            Some(asked) = self.wants.recv(), if self.asked.len() < AT_ONCE => Some(News::Asked(asked)),
+            news = self.news.1.recv() => news,
+        }
+    }
+
+    /// A job has come, or a new revision of it.
+    pub(super) fn want(&mut self, job: JobId) {
+        self.unready.insert(job);
+    }
+
+    pub(super) fn forget(&mut self, job: JobId) {
+        self.jobs.remove(&job);
+        self.unready.remove(&job);
+    }
+
+    pub(super) fn holds_back(&self, job: &JobId) -> bool {
+        self.unready.contains(job) && !matches!(self.jobs.get(job), Some(Stage::Failed(..)))
+    }
+
+    pub(super) fn on_given(&mut self, number: u64, answer: Result<DataAnswer, String>) {
+        let _given_up = self.asked.remove(&number).map(|(_, to)| to.send(answer));
+    }
+
+    /// What a new session is asked again.
+    pub(super) fn unanswered(&self) -> impl Iterator<Item = ToControl> {
+        self.asked
+            .iter()
+            .map(|(number, (want, _))| ToControl::Want(*number, want.clone()))
+    }
+
+    /// On a thread that the daemon's end does not wait for.
+    fn spawn(&self, work: impl FnOnce() -> News + Send + 'static) -> bool {
+        let tell = self.news.0.clone();
+        std::thread::Builder::new()
+            .spawn(move || tell.blocking_send(work()).is_ok())
+            .is_ok()
+    }
+}
+
+impl Worker {
+    pub(super) fn on_staging(&mut self, news: News) {
+        let staging = &mut self.staging;
+        match news {
+            News::Asked(asked) => {
+                staging.last_asked += 1;
+                self.reports
+                    .push(ToControl::Want(staging.last_asked, asked.0.clone()));
+                staging.asked.insert(staging.last_asked, asked);
+            }
+            News::Staged(job, _) if !self.jobs.contains_key(&job) => {
+                staging::release(&self.shared.config, job)
+            }
+            News::Staged(job, Ok(staged)) => {
+                staging.unready.remove(&job);
+                staging.jobs.insert(job, Stage::Ready(staged));
+            }
+            News::Staged(job, Err(why)) => {
+                drop(staging.jobs.insert(job, Stage::Failed(why, Instant::now())))
+            }
+            News::Counted(overfull, took) => {
+                staging.next_count = Some(Instant::now() + took * 20);
+                self.end_writers(overfull);
+            }
+        }
+    }
+
+    /// Begins for the jobs whose tasks wait for it.
+    pub(super) fn stage_jobs(&mut self) {
+        for job in self
+            .staging
+            .unready
+            .clone()
+            .into_iter()
+            .filter(|job| self.queue.holds(*job))
+        {
+            match self.staging.jobs.get(&job) {
+                Some(Stage::Begun) => continue,
+                Some(Stage::Failed(_, at)) if at.elapsed() < FAILURE_HOLDS => continue,
+                _ => {}
+            }
+            let (shared, Some(spec)) = (self.shared.clone(), self.jobs.get(&job).cloned()) else {
+                continue;
+            };
+            if self
+                .staging
+                .spawn(move || News::Staged(job, staging::stage_job(&shared, job, &spec)))
+            {
+                self.staging.jobs.insert(job, Stage::Begun);
+            }
+        }
+    }
+
+    /// Adds what was staged, and GPUs. `Busy` while those are taken.
+    pub(super) fn attach(
+        &self,
+        task: TaskRef,
+        spec: &JobSpec,
+        mut launch: Launch,
+    ) -> Result<Launch, RuntimeError> {
+        match self.staging.jobs.get(&task.job) {
+            Some(Stage::Ready(staged)) => staged.add_to(&mut launch),
+            _ => return Ok(launch),
+        }
+        if launch.isolation == Isolation::Plain
+            && spec
+                .attached
+                .secrets
+                .iter()
+                .any(|secret| secret.host.is_some())
+        {
+            return Err(RuntimeError::Unsupported(
+                "a secret's `host` needs a sandbox, and none can be made here".to_owned(),
+            ));
+        }
+        match self
+            .shared
+            .gpus
+            .give(spec.resources_of(task.index).gpu, &mut launch)
+        {
+            Ok(true) => Ok(launch),
+            Ok(false) => Err(RuntimeError::Busy(String::new())),
+            Err(e) => Err(RuntimeError::Unavailable(format!(
+                "its claim on a GPU cannot be written: {e}"
+            ))),
+        }
+    }
+
+    pub(super) fn staging_failure(&self, job: JobId) -> Result<(), RuntimeError> {
+        match self.staging.jobs.get(&job) {
+            Some(Stage::Failed(why, _)) => Err(RuntimeError::Invalid(why.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// A run is over, or never began.
+    pub(super) fn detach(&mut self, run: &RunId, report: &mut RunReport) {
+        self.shared.gpus.release(run);
+        if let Some(why) = self.staging.ended.remove(run) {
+            report.cause = StopCause::DiskExceeded;
+            report.detail = why;
+        }
+    }
+
+    /// What runs and may write to a managed volume, by its key.
+    fn writers(&self) -> BTreeMap<String, Vec<RunId>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        let tasks = self.queue.running().filter_map(|task| {
+            Some((
+                RunId::task(task),
+                self.jobs.get(&task.job)?.attached.0.clone(),
+            ))
+        });
+        let sandboxes =
+            self.shared.table.ids().into_iter().filter_map(|id| {
+                Some((RunId::sandbox(id), self.shared.table.get(id)?.0.attached.0))
+            });
+        for (run, attached) in tasks.chain(sandboxes) {
+            volumes::written(&attached)
+                .for_each(|key| all.entry(key.to_owned()).or_default().push(run.clone()));
+        }
+        all
+    }
+
+    pub(super) fn count_volumes(&mut self) {
+        if self.staging.next_count.is_none_or(|at| at > Instant::now())
+            || volumes::list(&self.shared.config).is_empty()
+        {
+            return;
+        }
+        let (keys, shared, began) = (
+            self.writers().into_keys(),
+            self.shared.clone(),
+            Instant::now(),
+        );
+        let count = move || {
+            News::Counted(
+                keys.filter_map(|key| volumes::overfull(&shared, &key).map(|found| (key, found)))
+                    .collect(),
+                began.elapsed(),
+            )
+        };
+        if self.staging.spawn(count) {
+            self.staging.next_count = None;
+        }
+    }
+
+    /// Only where one has grown: somebody has to be able to tidy it up.
+    fn end_writers(&mut self, overfull: BTreeMap<String, (u64, String)>) {
+        for (key, runs) in self.writers() {
+            let before = self.staging.overfull.remove(&key);
+            let Some((taken, why)) = overfull.get(&key) else {
+                continue;
+            };
+            self.staging.overfull.insert(key, *taken);
+            if before.is_some_and(|before| before < *taken) {
+                self.stop_runs(&runs, Millis(0));
+                self.staging
+                    .ended
+                    .extend(runs.into_iter().map(|run| (run, why.clone())));
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The GPUs of this machine, by their device files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use prism_content::entries;
+
+const AMD_VENDOR: &str = "0x1002";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Gpu {
+    pub file: PathBuf,
+    pub is_nvidia: bool,
+    /// What selects it among all of the machine: a UUID, or its number.
+    pub id: String,
+}
+
+fn numbered(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
+    let mut all: Vec<_> = entries(Path::new(dir))
+        .filter_map(|(name, path)| Some((name.strip_prefix(prefix)?.parse().ok()?, path)))
+        .collect();
+    all.sort();
+    all
+}
+
+/// In the order of their buses, as `nvidia-smi` has them; that of the files may be another.
+fn nvidia() -> Vec<(PathBuf, Option<String>)> {
+    let told: Vec<(String, String)> = entries(Path::new("/proc/driver/nvidia/gpus"))
+        .filter_map(|(bus, dir)| Some((bus, fs::read_to_string(dir.join("information")).ok()?)))
+        .collect();
+    if !told.is_empty() && !Path::new("/dev/nvidia-uvm").exists() {
+        // After a boot CUDA's first user makes the files, which it cannot in a sandbox.
+        let minors = (0..told.len())
+            .map(|minor| format!("-c={minor}"))
+            .chain(["-c=255".to_owned()]);
+        for arguments in [minors.collect(), vec!["-u".to_owned(), "-c=0".to_owned()]] {
+            let _then_cuda_says_so = std::process::Command::new("nvidia-modprobe")
+                .args(arguments)
+                .output();
+        }
+    }
+    let field = |text: &str, name: &str| {
+        Some(
+            text.lines()
+                .find_map(|line| line.strip_prefix(name))?
+                .trim()
+                .to_owned(),
+        )
+    };
+    let about = |minor: u32| {
+        told.iter()
+            .find(|(_, text)| field(text, "Device Minor:") == Some(minor.to_string()))
+    };
+    let mut files = numbered("/dev", "nvidia");
+    files.retain(|(minor, _)| told.is_empty() || about(*minor).is_some());
+    files.sort_by_key(|(minor, _)| about(*minor));
+    files
+        .into_iter()
+        .map(|(minor, file)| {
+            (
+                file,
+                about(minor)
+                    .and_then(|(_, text)| field(text, "GPU UUID:"))
+                    .filter(|id| !id.contains('?')),
+            )
+        })
+        .collect()
+}
+
+fn amd() -> Vec<(PathBuf, Option<String>)> {
+    let is_amd = |minor: &u32| {
+        fs::read_to_string(format!("/sys/class/drm/renderD{minor}/device/vendor"))
+            .is_ok_and(|vendor| vendor.trim() == AMD_VENDOR)
+    };
+    numbered("/dev/dri", "renderD")
+        .into_iter()
+        .filter(|(minor, _)| Path::new("/dev/kfd").exists() && is_amd(minor))
+        .map(|(_, file)| (file, None))
+        .collect()
+}
+
+/// Those that this process may use. AMD's count only without NVIDIA's, beside which they mostly are a processor's own graphics.
+pub(crate) fn find() -> Vec<Gpu> {
+    let (all, is_nvidia) = Some(nvidia())
+        .filter(|all| !all.is_empty())
+        .map_or_else(|| (amd(), false), |all| (all, true));
+    let variables: &[&str] = if is_nvidia {
+        &["CUDA_VISIBLE_DEVICES"]
+    } else {
+        &["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"]
+    };
+    let visible = variables.iter().find_map(|name| std::env::var(name).ok());
+    let gpu = |(number, (file, id)): (usize, (PathBuf, Option<String>))| {
+        let id = id.unwrap_or_else(|| number.to_string());
+        let names = |word: &str| {
+            word.parse() == Ok(number) || word.starts_with("GPU-") && id.starts_with(word)
+        };
+        visible
+            .as_ref()
+            .is_none_or(|list| list.split(',').map(str::trim).any(names))
+            .then_some(Gpu {
+                file,
+                is_nvidia,
+                id,
+            })
+    };
+    all.into_iter().enumerate().filter_map(gpu).collect()
+}
+
+/// The libraries of NVIDIA's driver, by name. They have to be of the kernel module's version, so no image has them.
+pub(super) fn driver_libraries() -> std::collections::BTreeMap<String, PathBuf> {
+    const WANTED: &str = "cuda cudadebugger nvcuvid nvidia-allocator nvidia-encode nvidia-gpucomp nvidia-ml nvidia-nvvm nvidia-opencl nvidia-ptxjitcompiler";
+    let of_debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    let all = ["/usr/lib", "/usr/lib64", &of_debian]
+        .into_iter()
+        .flat_map(|dir| entries(Path::new(dir)));
+    all.filter(|(name, path)| {
+        WANTED
+            .split(' ')
+            .any(|wanted| name.starts_with(&format!("lib{wanted}.so")))
+            && path.is_file()
+    })
+    .collect()
+}

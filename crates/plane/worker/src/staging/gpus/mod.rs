@@ -1,0 +1,204 @@
+//! Which run has which GPU. The leader counts them; here they get names. A claim is a file in `gpus`, so that it holds across a restart and
+//! between the nodes of several `prismctl run`.
+
+mod find;
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub(crate) use find::{Gpu, find};
+use prism_content::{entries, private_dir};
+use prism_runtime::{Image, Isolation, Launch, device_layer};
+use prism_types::{Env, MilliGpu, RunId};
+use serde::{Deserialize, Serialize};
+
+use super::Staged;
+use crate::Config;
+
+/// Where NVIDIA's own images look for the driver.
+const DRIVER: &str = "/usr/local/nvidia";
+
+#[derive(Serialize, Deserialize)]
+struct Claim {
+    files: Vec<PathBuf>,
+    /// Of each, in thousandths.
+    share: u32,
+    /// The directory of its node, which that has locked while it lives.
+    node: PathBuf,
+}
+
+pub(crate) struct Gpus {
+    pub all: Vec<Gpu>,
+    dir: PathBuf,
+    node: PathBuf,
+    _alive: Option<File>,
+}
+
+impl Gpus {
+    pub(crate) fn open(config: &Config) -> Self {
+        let alive = File::open(&config.data_dir)
+            .ok()
+            .filter(|dir| dir.lock_shared().is_ok());
+        Self {
+            all: find(),
+            dir: config.cache_dir.join("gpus"),
+            node: config.data_dir.clone(),
+            _alive: alive,
+        }
+    }
+
+    fn claims(&self) -> impl Iterator<Item = (String, Claim)> {
+        entries(&self.dir).filter_map(|(run, path)| {
+            Some((run, serde_json::from_slice(&fs::read(path).ok()?).ok()?))
+        })
+    }
+
+    /// Gives up the claims of this node's runs that do not live.
+    pub(crate) fn keep_only(&self, lives: impl Fn(&str) -> bool) {
+        for (run, _) in self
+            .claims()
+            .filter(|(run, claim)| claim.node == self.node && !lives(run) || !claim.node.exists())
+        {
+            let _gone_already = fs::remove_file(self.dir.join(run));
+        }
+    }
+
+    pub(crate) fn release(&self, run: &RunId) {
+        if !self.all.is_empty() {
+            let _mostly_none = fs::remove_file(self.dir.join(run.as_str()));
+        }
+    }
+
+    /// Those that would be given now. A share goes to the fullest that has room, so that others stay whole.
+    pub(crate) fn free_for(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
+        let lives = |claim: &Claim| {
+            claim.node == self.node
+                || File::open(&claim.node).is_ok_and(|dir| dir.try_lock().is_err())
+        };
+        let claims: Vec<Claim> = self
+            .claims()
+            .map(|(_, claim)| claim)
+            .filter(lives)
+            .collect();
+        let taken = |gpu: &Gpu| {
+            claims
+                .iter()
+                .filter(|claim| claim.files.contains(&gpu.file))
+                .map(|claim| claim.share)
+                .sum::<u32>()
+        };
+        let mut free: Vec<&Gpu> = self
+            .all
+            .iter()
+            .filter(|gpu| taken(gpu) + wanted.min(MilliGpu::ONE).0 <= MilliGpu::ONE.0)
+            .collect();
+        free.sort_by_key(|gpu| std::cmp::Reverse(taken(gpu)));
+        free.get(..wanted.0.div_ceil(MilliGpu::ONE.0) as usize)
+            .map(<[_]>::to_vec)
+    }
+
+    /// Gives a launch its GPUs; false while there are none to give.
+    pub(crate) fn give(&self, wanted: MilliGpu, launch: &mut Launch) -> io::Result<bool> {
+        if wanted.is_none() {
+            return Ok(true);
+        }
+        private_dir(&self.dir)?;
+        let lock = File::open(&self.dir)?;
+        lock.lock()?;
+        let Some(given) = self.free_for(wanted) else {
+            return Ok(false);
+        };
+        let claim = Claim {
+            files: given.iter().map(|gpu| gpu.file.clone()).collect(),
+            share: wanted.min(MilliGpu::ONE).0,
+            node: self.node.clone(),
+        };
+        fs::write(
+            self.dir.join(launch.id.as_str()),
+            serde_json::to_vec(&claim)?,
+        )?;
+        let (is_nvidia, has_image, mut staged) = (
+            given[0].is_nvidia,
+            launch.image != Image::Host,
+            Staged::default(),
+        );
+        let common: &[&str] = if is_nvidia {
+            &["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"]
+        } else {
+            &["/dev/kfd"]
+        };
+        let common = common.iter().map(Path::new).filter(|file| file.exists());
+        staged.layers.extend(
+            claim
+                .files
+                .iter()
+                .map(PathBuf::as_path)
+                .chain(common)
+                .map(device_layer),
+        );
+        if is_nvidia && has_image {
+            for (name, path) in find::driver_libraries() {
+                staged.show(path, format!("{DRIVER}/lib64/{name}"), true);
+            }
+            if Path::new("/usr/bin/nvidia-smi").exists() {
+                staged.show(
+                    "/usr/bin/nvidia-smi",
+                    format!("{DRIVER}/bin/nvidia-smi"),
+                    true,
+                );
+            }
+        }
+        staged.add_to(launch);
+        if let Some(program) = &mut launch.program {
+            self.variables(&launch.id, (launch.isolation, has_image), &mut program.env);
+        }
+        Ok(true)
+    }
+
+    /// Tells a run of the GPUs that it has.
+    pub(crate) fn variables(
+        &self,
+        run: &RunId,
+        (isolation, has_image): (Isolation, bool),
+        env: &mut Env,
+    ) {
+        let Some((_, claim)) = self.claims().find(|(id, _)| id == run.as_str()) else {
+            return;
+        };
+        let given: Vec<&Gpu> = self
+            .all
+            .iter()
+            .filter(|gpu| claim.files.contains(&gpu.file))
+            .collect();
+        let on_machine = Vec::from_iter(given.iter().map(|gpu| gpu.id.clone())).join(",");
+        // In a sandbox the drivers count those whose files are there.
+        let counted = Vec::from_iter((0..given.len()).map(|n| n.to_string())).join(",");
+        let seen = if isolation == Isolation::Plain {
+            &on_machine
+        } else {
+            &counted
+        };
+        env.set("PRISM_GPUS", &on_machine);
+        if given.iter().all(|gpu| !gpu.is_nvidia) {
+            return env.extend([
+                ("ROCR_VISIBLE_DEVICES", seen),
+                ("HIP_VISIBLE_DEVICES", &counted),
+            ]);
+        }
+        env.extend([
+            ("CUDA_VISIBLE_DEVICES", seen.as_str()),
+            ("NVIDIA_VISIBLE_DEVICES", &on_machine),
+            ("CUDA_DEVICE_ORDER", "PCI_BUS_ID"),
+        ]);
+        for (name, dir) in [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")]
+            .into_iter()
+            .filter(|_| has_image)
+        {
+            let before = env
+                .get(name)
+                .map_or(String::new(), |before| format!("{before}:"));
+            env.set(name, format!("{before}{DRIVER}/{dir}"));
+        }
+    }
+}

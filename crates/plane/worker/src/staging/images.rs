@@ -1,0 +1,132 @@
+//! Images from registries: pulled by digest, unpacked by the engine, and removed when the cache is full.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
+use prism_runtime::PULLED;
+use prism_spec::ImageRef;
+
+use crate::session::Shared;
+
+/// Those that are under way, by name.
+pub(crate) type Pulls = Mutex<BTreeMap<String, Arc<Progress>>>;
+
+fn cache(shared: &Shared) -> ImageCache {
+    ImageCache::new(
+        &super::store(&shared.config),
+        shared.config.offers.registries.clone(),
+    )
+}
+
+/// The name with its digest.
+pub(crate) fn resolve(shared: &Shared, name: &str, anew: bool) -> io::Result<String> {
+    let digest = cache(shared).resolve(&Reference::parse(name)?, anew)?;
+    Ok(format!(
+        "{}@sha256:{digest}",
+        name.split('@').next().unwrap_or(name)
+    ))
+}
+
+/// Gets an image by such a name. It stays while there is a file `holder`.
+pub(crate) fn pull(shared: &Shared, name: &str, holder: Option<&Path>) -> io::Result<()> {
+    if shared
+        .files
+        .image(name)
+        .is_ok_and(|loaded| !loaded.name.starts_with(PULLED))
+    {
+        return Ok(());
+    }
+    let (image, cache) = (Reference::parse(name)?, cache(shared));
+    let digest = image.digest.as_deref().unwrap_or_default();
+    let pulls = || shared.pulls.lock().unwrap_or_else(PoisonError::into_inner);
+    let progress = pulls().entry(image.name()).or_default().clone();
+    let unpack = |layout: &Path| {
+        shared
+            .files
+            .image_load(layout, Some(&format!("{PULLED}{digest}")))
+            .map(drop)
+            .map_err(io::Error::other)
+    };
+    let is_new = cache.pull(
+        &image,
+        holder,
+        (&shared.wants.peers(IMAGES_SCOPE, Some(digest)), &progress),
+        unpack,
+    );
+    pulls().remove(&image.name());
+    if is_new? {
+        cache.trim(shared.config.offers.image_cache.0, digest, &|digest| {
+            remove_unpacked(shared, digest)
+        });
+        shared.offers_changed.notify_one();
+    }
+    Ok(())
+}
+
+fn remove_unpacked(shared: &Shared, digest: &str) -> io::Result<()> {
+    shared
+        .files
+        .image_remove(&format!("{PULLED}{digest}"))
+        .map_err(io::Error::other)
+}
+
+pub(crate) fn progress(shared: &Shared) -> Vec<(String, u64, u64)> {
+    let pulls = shared.pulls.lock().unwrap_or_else(PoisonError::into_inner);
+    pulls
+        .iter()
+        .map(|(name, pull)| {
+            (
+                name.clone(),
+                pull.done.load(Relaxed),
+                pull.total.load(Relaxed),
+            )
+        })
+        .collect()
+}
+
+/// Each as `NAME@sha256:DIGEST`.
+pub(crate) fn pulled(shared: &Shared) -> impl Iterator<Item = String> {
+    cache(shared)
+        .list()
+        .into_iter()
+        .map(|(name, digest)| format!("{name}@sha256:{digest}"))
+}
+
+/// Removes the image that was loaded under a name, or else those that were pulled under it.
+pub(crate) fn remove(shared: &Shared, name: &str) -> io::Result<()> {
+    if let Some(loaded) = shared
+        .files
+        .image(name)
+        .ok()
+        .filter(|found| !found.name.starts_with(PULLED))
+    {
+        let data_dir = &shared.config.data_dir;
+        let sandboxes = shared
+            .table
+            .those(|_| true)
+            .into_iter()
+            .filter_map(|id| Some(shared.table.get(id)?.0.image));
+        let snapshots = entries(&data_dir.join("snapshots")).filter_map(|(file, _)| {
+            crate::service::snapshot_image(data_dir, file.strip_suffix(".tar.zst")?)
+        });
+        let is_it = |image| matches!(image, ImageRef::Named(name) if shared.files.image(&name).is_ok_and(|used| used.digest == loaded.digest));
+        if sandboxes.chain(snapshots).any(is_it) {
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "a sandbox or snapshot lies on it",
+            ));
+        }
+        return shared.files.image_remove(name).map_err(io::Error::other);
+    }
+    let cache = cache(shared);
+    match &cache.untag(&Reference::parse(name)?)[..] {
+        [] => Err(io::ErrorKind::NotFound.into()),
+        all => all
+            .iter()
+            .try_for_each(|digest| cache.remove(digest, &|digest| remove_unpacked(shared, digest))),
+    }
+}

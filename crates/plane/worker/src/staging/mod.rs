@@ -1,0 +1,151 @@
+//! What a node gets and sets up once for a job or sandbox, before anything of it runs: image, trees, volumes, secrets, network. Blocking.
+//!
+//! `kept/ID` has what stays until the work is removed: links to its image and trees, and its outputs.
+
+pub(crate) mod gpus;
+pub(crate) mod images;
+pub(crate) mod secrets;
+pub(crate) mod volumes;
+pub(crate) mod wants;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use prism_content::{Store, entries};
+use prism_runtime::{Launch, Volume, device_layer};
+use prism_spec::{Attachments, ImageRef, JobSpec, TASK_DIR};
+use prism_types::{Env, Id, JobId};
+
+use crate::Config;
+use crate::session::Shared;
+
+/// What each launch of it gets.
+#[derive(Debug, Default)]
+pub(crate) struct Staged {
+    pub layers: Vec<PathBuf>,
+    pub env: Env,
+}
+
+impl Staged {
+    fn show(&mut self, path: impl Into<PathBuf>, at: impl Into<PathBuf>, read_only: bool) {
+        self.layers.push(
+            Volume {
+                path: path.into(),
+                at: at.into(),
+                read_only,
+            }
+            .into_layer(),
+        );
+    }
+
+    pub(crate) fn add_to(&self, launch: &mut Launch) {
+        launch.layers.extend(self.layers.iter().cloned());
+        if let Some(program) = &mut launch.program {
+            program.env.extend(self.env.iter());
+        }
+    }
+}
+
+pub(crate) fn store(config: &Config) -> Store {
+    Store(config.cache_dir.join("contents"))
+}
+
+pub(crate) fn kept(config: &Config, owner: Id) -> PathBuf {
+    config.data_dir.join("kept").join(owner.to_string())
+}
+
+/// An error with the field of the spec that it is about.
+fn of(field: &str) -> impl Fn(io::Error) -> String {
+    move |e| format!("{field}: {e}")
+}
+
+/// For any kind of work.
+pub(crate) fn stage(
+    shared: &Shared,
+    owner: Id,
+    image: &ImageRef,
+    attached: &Attachments,
+) -> Result<Staged, String> {
+    let (config, mut staged) = (&shared.config, Staged::default());
+    if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
+        images::pull(shared, name, Some(&kept(config, owner).join("image")))
+            .map_err(of(&format!("image {name}")))?;
+    }
+    volumes::stage(config, attached, &mut staged).map_err(of("volumes"))?;
+    for name in &attached.devices {
+        let files = config
+            .offers
+            .devices
+            .get(name)
+            .ok_or_else(|| format!("devices: this node offers no {name}"))?;
+        staged
+            .layers
+            .extend(files.iter().map(|file| device_layer(file)));
+    }
+    secrets::stage(shared, owner, attached, &mut staged).map_err(of("secrets"))?;
+    Ok(staged)
+}
+
+pub(crate) fn stage_job(shared: &Shared, job: JobId, spec: &JobSpec) -> Result<Staged, String> {
+    let mut staged = stage(shared, job.0, &spec.image, &spec.attached)?;
+    for tree in &spec.project.trees {
+        let layer = hold(shared, spec.namespace.as_str(), &tree.sha256, Some(job))
+            .and_then(|held| held.layer())
+            .map_err(of(&format!("the folder for {}", tree.at)))?;
+        match tree.at == TASK_DIR {
+            true => staged.layers.push(layer),
+            false => staged.show(layer.join("work"), &tree.at, true),
+        }
+    }
+    crate::outputs::note_rule(&shared.config, job, spec).map_err(of("outputs"))?;
+    Ok(staged)
+}
+
+/// Gets a tree, and keeps it for a job.
+pub(crate) fn hold(
+    shared: &Shared,
+    scope: &str,
+    sha256: &str,
+    job: Option<JobId>,
+) -> io::Result<prism_content::Tree> {
+    let tree = store(&shared.config)
+        .scope(scope)?
+        .tree(sha256, &shared.wants.peers(scope, None))?;
+    job.map_or(Ok(()), |job| {
+        tree.hold(&kept(&shared.config, job.0).join("trees"))
+    })?;
+    Ok(tree)
+}
+
+/// Nothing of a job runs here any more.
+pub(crate) fn release(config: &Config, job: JobId) {
+    secrets::remove(config, job.0);
+    let _mostly_none = std::fs::remove_file(kept(config, job.0).join("image"));
+}
+
+/// The work is removed. What stays of it is asked about again.
+pub(crate) fn forget(shared: &Shared, owner: Id) {
+    let dir = kept(&shared.config, owner);
+    if !dir.exists() {
+        return;
+    }
+    let removed = volumes::remove_owned(shared, owner)
+        .and_then(|()| crate::outputs::remove(&shared.config, JobId(owner)))
+        .and_then(|()| std::fs::remove_dir_all(dir));
+    if let Err(e) = removed {
+        tracing::warn!(%owner, error = %e, "could not remove all that was kept of removed work");
+    }
+}
+
+/// Whose things are kept. Not the newest: a volume is made before the leader knows its owner.
+pub(crate) fn owners(config: &Config) -> impl Iterator<Item = Id> {
+    let is_settled = |dir: &PathBuf| {
+        dir.metadata()
+            .and_then(|meta| meta.modified())
+            .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > Duration::from_secs(600)))
+    };
+    entries(&config.data_dir.join("kept"))
+        .filter(move |(_, dir)| is_settled(dir))
+        .filter_map(|(id, _)| id.parse().ok())
+}

@@ -1,0 +1,189 @@
+//! The secrets and the network settings of what runs here. They are files in memory: never on the disk, and there after the daemon's restart.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::PathBuf;
+
+use prism_content::{entries, private_dir, replace};
+use prism_link::Want;
+use prism_network::{Credential, Settings};
+use prism_spec::{Attachments, SecretUse};
+use prism_types::{Env, Id, NodeId};
+
+use super::Staged;
+use crate::Config;
+use crate::session::Shared;
+
+/// The value of the variable of a secret that stays outside; clients refuse to ask without one.
+const PLACEHOLDER: &str = "added-by-prism";
+const ROOTS: &str = "/run/prism-roots.pem";
+const ROOTS_VARIABLES: [&str; 7] = [
+    "AWS_CA_BUNDLE",
+    "CURL_CA_BUNDLE",
+    "GIT_SSL_CAINFO",
+    "NODE_EXTRA_CA_CERTS",
+    "PIP_CERT",
+    "REQUESTS_CA_BUNDLE",
+    "SSL_CERT_FILE",
+];
+const IN_MEMORY: &str = "/dev/shm";
+
+fn prefix(node: NodeId) -> String {
+    format!("prism-{node}-")
+}
+
+pub(crate) fn dir(config: &Config, owner: Id) -> PathBuf {
+    format!("{IN_MEMORY}/{}{owner}", prefix(config.node)).into()
+}
+
+pub(crate) fn remove(config: &Config, owner: Id) {
+    let _mostly_none = fs::remove_dir_all(dir(config, owner));
+}
+
+/// Removes those of work that is not among these.
+pub(crate) fn keep_only(node: NodeId, is_wanted: impl Fn(Id) -> bool) {
+    for (name, dir) in entries(IN_MEMORY.as_ref()) {
+        if name
+            .strip_prefix(&prefix(node))
+            .and_then(|id| id.parse().ok())
+            .is_some_and(|owner| !is_wanted(owner))
+        {
+            let _gone_already = fs::remove_dir_all(dir);
+        }
+    }
+}
+
+/// The values that a job or sandbox was given.
+pub(crate) fn values(config: &Config, owner: Id) -> Vec<Vec<u8>> {
+    entries(&dir(config, owner).join("values"))
+        .flat_map(|(_, path)| fs::read(path))
+        .collect()
+}
+
+/// A value as a variable or header has it: without the line end of `echo` and of editors, and the mark that Windows puts first.
+fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
+    let text = String::from_utf8(fs::read(dir(config, owner).join("values").join(name))?)
+        .ok()
+        .filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| {
+        io::Error::other(format!(
+            "{name} is no text in UTF-8: set it again as such, or give it as a `file`"
+        ))
+    })?;
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+        .to_owned())
+}
+
+/// The variables of what was staged.
+pub(crate) fn variables(config: &Config, owner: Id, attached: &Attachments) -> io::Result<Env> {
+    let mut env = Env::default();
+    for secret in &attached.secrets {
+        match (&secret.env, &secret.host) {
+            (Some(name), None) => env.set(name, text(config, owner, &secret.name)?),
+            (Some(name), Some(_)) => env.set(name, PLACEHOLDER),
+            (None, _) => {}
+        }
+        if secret
+            .host
+            .as_ref()
+            .is_some_and(|host| host.starts_with("https:"))
+        {
+            env.extend(ROOTS_VARIABLES.map(|name| (name, ROOTS)));
+        }
+    }
+    Ok(env)
+}
+
+/// Before Linux 6.3 a file in memory cannot be shown to root's runs as their own. On the host its folder guards it.
+fn file_mode() -> u32 {
+    let release = rustix::system::uname()
+        .release()
+        .to_string_lossy()
+        .into_owned();
+    let version: Vec<u32> = release
+        .split('.')
+        .map_while(|part| part.parse().ok())
+        .take(2)
+        .collect();
+    if rustix::process::geteuid().is_root() && version < vec![6, 3] {
+        0o444
+    } else {
+        0o400
+    }
+}
+
+pub(super) fn stage(
+    shared: &Shared,
+    owner: Id,
+    attached: &Attachments,
+    staged: &mut Staged,
+) -> io::Result<()> {
+    if attached.secrets.is_empty() && !attached.has_network() {
+        return Ok(());
+    }
+    let (config, dir) = (&shared.config, dir(&shared.config, owner));
+    private_dir(&dir)?;
+    let found = fs::symlink_metadata(&dir)?;
+    if !found.is_dir()
+        || found.uid() != rustix::process::geteuid().as_raw()
+        || found.mode() & 0o077 != 0
+    {
+        return Err(io::Error::other(format!(
+            "{} is not this account's alone",
+            dir.display()
+        )));
+    }
+    let mut settings = Settings {
+        allow: attached.network.clone(),
+        publish: attached.publish.clone(),
+        credentials: Vec::new(),
+    };
+    for secret in &attached.secrets {
+        SecretUse::check_name(&secret.name).map_err(io::Error::other)?;
+        let path = dir.join("values").join(&secret.name);
+        replace(
+            &path,
+            &shared
+                .wants
+                .ask(Want::Secret(owner, secret.name.clone()))?
+                .into_bytes(),
+        )?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(file_mode()))?;
+        if let Some(at) = &secret.file {
+            staged.show(path, at, true);
+        }
+        if let Some(((scheme, host), header)) = secret
+            .host
+            .as_ref()
+            .and_then(|host| host.split_once("://"))
+            .zip(secret.header.as_ref())
+        {
+            let header = header.replace(SecretUse::VALUE, &text(config, owner, &secret.name)?);
+            if header.contains(char::is_control) {
+                return Err(io::Error::other(format!(
+                    "{} has several lines, which no header can",
+                    secret.name
+                )));
+            }
+            settings.credentials.push(Credential {
+                host: host.parse().map_err(io::Error::other)?,
+                tls: scheme == "https",
+                header,
+            });
+        }
+    }
+    staged.env = variables(config, owner, attached)?;
+    if attached.has_network() {
+        let files = settings.write(&dir, prism_content::roots_pem)?;
+        staged.layers.push(prism_runtime::network_layer(&dir));
+        staged.show(files.resolver, "/etc/resolv.conf", true);
+        files
+            .roots
+            .into_iter()
+            .for_each(|roots| staged.show(roots, ROOTS, true));
+    }
+    Ok(())
+}

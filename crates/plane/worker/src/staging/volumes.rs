@@ -1,0 +1,137 @@
+//! Volumes by name: the operator's folders, and managed ones in `volumes/KEY`, with their files in `data` and their limit in `size`.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+use prism_content::{entries, private_dir, replace};
+use prism_spec::Attachments;
+use prism_types::{Bytes, Id};
+
+use super::Staged;
+use crate::Config;
+use crate::session::Shared;
+
+fn owner_of(key: &str) -> Option<Id> {
+    key.split('.').nth(2)?.parse().ok()
+}
+
+/// One that is kept outlives a node that is there for one run.
+fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
+    if key.contains('/') || !prism_spec::is_beneath(key) {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    Ok(owner_of(key)
+        .map_or(&config.cache_dir, |_| &config.data_dir)
+        .join("volumes")
+        .join(key))
+}
+
+fn size(config: &Config, key: &str) -> Option<Bytes> {
+    fs::read_to_string(dir(config, key).ok()?.join("size"))
+        .ok()?
+        .parse()
+        .ok()
+}
+
+/// The size of each managed volume, by key.
+pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes> {
+    let all = [&config.cache_dir, &config.data_dir]
+        .into_iter()
+        .flat_map(|top| entries(&top.join("volumes")));
+    all.filter_map(|(key, _)| size(config, &key).map(|size| (key, size)))
+        .collect()
+}
+
+/// Makes one, or gives it another size.
+pub(crate) fn create(shared: &Shared, key: &str, size: Bytes) -> io::Result<()> {
+    let dir = dir(&shared.config, key)?;
+    owner_of(key).map_or(Ok(()), |owner| {
+        private_dir(&super::kept(&shared.config, owner))
+    })?;
+    if !dir.join("size").exists() {
+        // What a removal that broke off has left.
+        shared.files.discard(&dir).map_err(io::Error::other)?;
+        private_dir(&dir.join("data"))?;
+        fs::set_permissions(dir.join("data"), fs::Permissions::from_mode(0o777))?;
+    }
+    replace(&dir.join("size"), size.0.to_string().as_bytes())
+}
+
+pub(crate) fn remove(shared: &Shared, key: &str) -> io::Result<()> {
+    let dir = dir(&shared.config, key)?;
+    fs::remove_file(dir.join("size"))?;
+    shared.offers_changed.notify_one();
+    shared.files.discard(&dir).map_err(io::Error::other)
+}
+
+pub(super) fn remove_owned(shared: &Shared, owner: Id) -> io::Result<()> {
+    list(&shared.config)
+        .keys()
+        .filter(|key| owner_of(key) == Some(owner))
+        .try_for_each(|key| remove(shared, key))
+}
+
+pub(crate) fn taken(shared: &Shared, key: &str) -> u64 {
+    dir(&shared.config, key)
+        .ok()
+        .and_then(|dir| shared.files.taken(&dir.join("data")).ok())
+        .unwrap_or(0)
+}
+
+/// The keys of the managed volumes that something may write to.
+pub(crate) fn written(attached: &Attachments) -> impl Iterator<Item = &str> {
+    attached
+        .volumes
+        .iter()
+        .filter(|volume| volume.read_only != Some(true))
+        .filter_map(|volume| volume.managed.as_deref())
+}
+
+/// What one holds and a sentence about it, if that is more than its size.
+pub(crate) fn overfull(shared: &Shared, key: &str) -> Option<(u64, String)> {
+    let (taken, size, name) = (
+        taken(shared, key),
+        size(&shared.config, key)?,
+        key.split('.').nth(1)?,
+    );
+    (taken > size.0).then(|| {
+        (
+            taken,
+            format!("the volume {name} holds more than its size of {size}"),
+        )
+    })
+}
+
+pub(super) fn stage(
+    config: &Config,
+    attached: &Attachments,
+    staged: &mut Staged,
+) -> io::Result<()> {
+    if !attached.paths.is_empty() && !config.allow_plain {
+        return Err(io::Error::other(
+            "this node shows none of its folders by path without --allow-plain",
+        ));
+    }
+    for volume in &attached.paths {
+        staged.show(&volume.path, &volume.at, volume.read_only);
+    }
+    for volume in &attached.volumes {
+        let (path, read_only) = match &volume.managed {
+            Some(key) => (dir(config, key)?.join("data"), false),
+            None => config
+                .offers
+                .volumes
+                .get(&volume.name)
+                .cloned()
+                .ok_or_else(|| io::Error::other(format!("this node offers no {}", volume.name)))?,
+        };
+        staged.show(
+            path,
+            &volume.at,
+            read_only || volume.read_only == Some(true),
+        );
+    }
+    Ok(())
+}

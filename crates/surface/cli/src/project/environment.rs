@@ -1,0 +1,253 @@
+//! The folders and variables that make a person's Python, or other tools of theirs, work inside. Nothing that a job file names is run for that.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR, TASK_PATH};
+
+use crate::volumes::with_home;
+
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
+}
+
+fn interpreter(prefix: &Path) -> Option<PathBuf> {
+    ["bin/python", "bin/python3"]
+        .iter()
+        .map(|name| prefix.join(name))
+        .find(|path| path.is_file())
+}
+
+/// Sandboxes have these of their machine.
+fn is_of_system(path: &Path) -> bool {
+    path.parent().is_none()
+        || ["/usr", "/bin", "/etc"]
+            .iter()
+            .any(|top| path.starts_with(top))
+}
+
+/// By its folder, its interpreter, or the name that conda, pyenv or virtualenvwrapper know it by.
+fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
+    let mut places = vec![directory.join(with_home(name))];
+    places.extend(
+        places[0]
+            .ancestors()
+            .nth(2)
+            .filter(|_| places[0].is_file())
+            .map(Path::to_owned),
+    );
+    if !name.contains('/') && !name.starts_with('.') {
+        let of_conda =
+            fs::read_to_string(with_home("~/.conda/environments.txt")).unwrap_or_default();
+        places.extend(
+            of_conda
+                .lines()
+                .map(PathBuf::from)
+                .filter(|path| path.ends_with(name)),
+        );
+        for (root, usual, within) in [
+            ("MAMBA_ROOT_PREFIX", "~/micromamba", "envs"),
+            ("PYENV_ROOT", "~/.pyenv", "versions"),
+            ("WORKON_HOME", "~/.virtualenvs", ""),
+        ] {
+            places.push(
+                variable(root)
+                    .unwrap_or_else(|| with_home(usual))
+                    .join(within)
+                    .join(name),
+            );
+        }
+    }
+    places.iter().find(|prefix| interpreter(prefix).is_some()).cloned().ok_or_else(|| {
+let looked = Vec::from_iter(places.iter().map(|place| place.display().to_string())).join(", ");
+format!("python: there is no bin/python in {looked}, nor has conda an environment {name}; make one with: python3 -m venv .venv")
+})
+}
+
+/// The one that `python` means in this shell, if the job has a project or names one of its programs.
+fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
+    let of_pyenv = || {
+        std::env::var("PATH")
+            .ok()
+            .filter(|path| path.contains("pyenv/shims"))?;
+        Some(PathBuf::from(
+            String::from_utf8(
+                std::process::Command::new("pyenv")
+                    .arg("prefix")
+                    .output()
+                    .ok()?
+                    .stdout,
+            )
+            .ok()?
+            .trim()
+            .split(':')
+            .next()?,
+        ))
+    };
+    let of_conda = variable("CONDA_PREFIX");
+    let is_base = variable("CONDA_DEFAULT_ENV").is_some_and(|name| name == Path::new("base"));
+    let beside = project
+        .map(|root| root.join(".venv"))
+        .filter(|venv| interpreter(venv).is_some() && (is_base || of_conda.is_none()));
+    let prefix = variable("VIRTUAL_ENV")
+        .or(beside)
+        .or(of_conda)
+        .or_else(of_pyenv)
+        .filter(|prefix| prefix.is_absolute() && prefix.join("bin").is_dir())?;
+    let programs: std::collections::BTreeSet<String> = prism_content::entries(&prefix.join("bin"))
+        .map(|(name, _)| name)
+        .collect();
+    let scripts = submission
+        .blobs
+        .values()
+        .filter(|blob| blob.len() < 64 << 10)
+        .filter_map(|blob| str::from_utf8(blob).ok());
+    let mut words = crate::habits::texts(&submission.spec)
+        .map(String::as_str)
+        .chain(scripts)
+        .flat_map(|text| text.split(|c: char| c.is_whitespace() || ";|&(`'\"".contains(c)));
+    (project.is_some() || words.any(|word| programs.contains(word))).then_some(prefix)
+}
+
+/// The installations that an environment's interpreter leads through.
+fn installations(prefix: &Path) -> Vec<PathBuf> {
+    let links = std::iter::successors(interpreter(prefix), |link| {
+        Some(link.parent()?.join(fs::read_link(link).ok()?))
+    })
+    .take(40);
+    let settings = fs::read_to_string(prefix.join("pyvenv.cfg")).unwrap_or_default();
+    let home = settings.lines().find_map(|line| {
+        Some(Path::new(line.strip_prefix("home")?.trim_start_matches([' ', '='])).join("python"))
+    });
+    let top = |program: PathBuf| {
+        let (bin, top) = (program.parent()?, program.ancestors().nth(2)?);
+        let has_library =
+            prism_content::entries(&top.join("lib")).any(|(_, dir)| dir.join("os.py").exists());
+        let top = if has_library { top } else { bin };
+        top.canonicalize().ok().map(|real| {
+            if top.iter().any(|part| part == "..") {
+                real
+            } else {
+                top.to_owned()
+            }
+        })
+    };
+    links.chain(home).filter_map(top).collect()
+}
+
+/// Makes `local.environments` the absolute folders that tasks need, and sets the variables that lead to them.
+pub(super) fn find(
+    submission: &mut Submission,
+    directory: &Path,
+    project: Option<&Path>,
+) -> Result<(), String> {
+    let (spec, local) = (&submission.spec, &submission.local);
+    let python = match local.python.as_deref() {
+Some("none" | "false") => None,
+Some(_) if spec.image != ImageRef::Host => return Err("python: an environment of this machine does not work on another `image`: leave out one of them".to_owned()),
+Some(name) => Some(named(name, directory)?),
+None if spec.image == ImageRef::Host && spec.isolation == IsolationSpec::Sandbox && !spec.env.contains_key("PATH") => active(submission, project),
+None => None,
+};
+    let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
+    if let Some(prefix) = python.and_then(|prefix| prefix.canonicalize().ok()) {
+        folders.extend(installations(&prefix));
+        lists.extend(
+            [
+                ("VIRTUAL_ENV", "pyvenv.cfg"),
+                ("CONDA_PREFIX", "conda-meta"),
+            ]
+            .iter()
+            .filter(|(_, mark)| prefix.join(mark).exists())
+            .map(|(name, _)| (*name, prefix.clone())),
+        );
+        for source in crate::environment::editable_sources(&prefix)
+            .into_iter()
+            .map(PathBuf::from)
+        {
+            match project
+                .and_then(|root| source.strip_prefix(root).ok())
+                .filter(|_| !source.starts_with(&prefix))
+            {
+                Some(within) => lists.push(("PYTHONPATH", Path::new(TASK_DIR).join(within))),
+                None => folders.push(source),
+            }
+        }
+        lists.push(("PATH", prefix.join("bin")));
+        folders.push(prefix);
+    }
+    for name in &local.environments {
+        let folder = directory
+            .join(with_home(name))
+            .canonicalize()
+            .ok()
+            .filter(|path| path.is_dir())
+            .ok_or_else(|| format!("environments: there is no folder {name}"))?;
+        lists.extend(leading_to(&folder));
+        folders.push(folder);
+    }
+    folders.sort();
+    folders.dedup_by(|inner, outer| inner.starts_with(outer));
+    folders.retain(|folder| {
+        !is_of_system(folder)
+            && !spec
+                .volume_places()
+                .any(|at| folder.starts_with(at) || Path::new(at).starts_with(folder))
+    });
+    submission.local.environments = folders
+        .iter()
+        .map(|folder| folder.display().to_string())
+        .collect();
+    for (name, first) in lists.into_iter().rev() {
+        let rest = submission
+            .spec
+            .env
+            .get(name)
+            .cloned()
+            .or((name == "PATH").then(|| TASK_PATH.to_owned()));
+        let rest = rest.filter(|_| !matches!(name, "VIRTUAL_ENV" | "CONDA_PREFIX"));
+        submission.spec.env.insert(
+            name.to_owned(),
+            rest.map_or_else(
+                || first.display().to_string(),
+                |rest| format!("{}:{rest}", first.display()),
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// The search paths in which a folder belongs, by what it holds.
+fn leading_to(folder: &Path) -> Vec<(&'static str, PathBuf)> {
+    let within = [
+        ("PATH", "bin"),
+        ("PATH", ".bin"),
+        ("NODE_PATH", "lib/node_modules"),
+    ]
+    .map(|(name, within)| (name, folder.join(within)));
+    let mut lists: Vec<_> = within
+        .into_iter()
+        .filter(|(_, path)| path.is_dir())
+        .collect();
+    lists.extend(
+        folder
+            .ends_with("node_modules")
+            .then(|| ("NODE_PATH", folder.to_owned())),
+    );
+    if prism_content::entries(folder).any(|(_, package)| package.join("DESCRIPTION").exists()) {
+        lists.push(("R_LIBS", folder.to_owned()));
+    }
+    if prism_content::entries(folder).any(|(name, _)| name.ends_with("-library")) {
+        lists.push(("R_LIBS_USER", folder.join("%p-library/%v")));
+    }
+    if folder.ends_with(".julia") || folder.join("registries").is_dir() {
+        // Julia writes to the first, and an empty entry stands for its own.
+        lists.extend(
+            ["/tmp/julia".into(), folder.to_owned(), PathBuf::new()]
+                .map(|depot| ("JULIA_DEPOT_PATH", depot)),
+        );
+    }
+    lists
+}

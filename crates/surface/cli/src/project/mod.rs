@@ -1,0 +1,126 @@
+//! A person's project as it is: its folder, its environment, and their way to a server.
+
+pub mod environment;
+mod scan;
+pub mod upload;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use prism_spec::{Manifest, ManifestEntry, Submission, TASK_DIR};
+
+/// A line for people.
+pub fn note(text: &str) {
+    use std::io::Write;
+    let _nobody_reads_it = writeln!(
+        crate::stdio::stderr(),
+        "{}",
+        text.replace(char::is_control, "?")
+    );
+}
+
+/// Says how far a long transfer is: each second on a terminal, seldom into a log.
+pub struct Progress(std::time::Instant);
+
+impl Progress {
+    pub fn new() -> Self {
+        Self(std::time::Instant::now() + std::time::Duration::from_millis(700))
+    }
+
+    pub fn tell(&mut self, what: &str, done: u64, total: u64) {
+        use crate::output::human::size;
+        let (now, is_terminal) = (
+            std::time::Instant::now(),
+            std::io::IsTerminal::is_terminal(&std::io::stderr()),
+        );
+        if now >= self.0 && total > 0 {
+            self.0 = now + std::time::Duration::from_secs(if is_terminal { 1 } else { 10 });
+            note(&format!("{what}: {} of {}", size(done), size(total)));
+        }
+    }
+}
+
+fn add_tree(submission: &mut Submission, root: &Path, manifest: Manifest, at: &str) {
+    submission.spec.project.trees.push(manifest.tree_at(at));
+    submission
+        .local
+        .uploads
+        .push((root.display().to_string(), Arc::new(manifest)));
+}
+
+/// Reads what a job names beside `directory`: its environments, the `files` that are too large for a request, and its project, which is
+/// without the job's own file.
+///
+/// # Errors
+/// With the field that names what cannot be read.
+pub fn read(
+    submission: &mut Submission,
+    directory: &Path,
+    files: &[String],
+    own_file: Option<&Path>,
+) -> Result<(), String> {
+    let folder = |name: &String| {
+        directory
+            .join(crate::volumes::with_home(name))
+            .canonicalize()
+            .ok()
+            .filter(|path| path.is_dir())
+            .ok_or_else(|| format!("project: there is no folder {name}"))
+    };
+    let root = submission.local.project.as_ref().map(folder).transpose()?;
+    environment::find(submission, directory, root.as_deref())?;
+    if !files.is_empty() {
+        add_tree(
+            submission,
+            directory,
+            scan::files(directory, files).map_err(|e| format!("files: {e}"))?,
+            TASK_DIR,
+        );
+    }
+    let Some(root) = root else { return Ok(()) };
+    let spec = &submission.spec;
+    let places = spec
+        .volume_places()
+        .filter_map(|at| Some(root.join(Path::new(at).strip_prefix(TASK_DIR).ok()?)));
+    let folders = spec
+        .volumes
+        .iter()
+        .map(|volume| &volume.path)
+        .chain(&submission.local.environments)
+        .map(Into::into);
+    let skipped = places
+        .chain(folders)
+        .chain(own_file.and_then(|file| file.canonicalize().ok()))
+        .collect();
+    let mut added = Vec::new();
+    for environment in &submission.local.environments {
+        let within = Path::new(environment)
+            .strip_prefix(&root)
+            .ok()
+            .and_then(Path::to_str)
+            .filter(|path| !path.is_empty());
+        added.extend(within.map(|path| ManifestEntry {
+            path: path.to_owned(),
+            link: Some(environment.clone()),
+            ..ManifestEntry::default()
+        }));
+    }
+    // Empty, or a task would go on from the checkpoint of a run by hand.
+    let outputs = spec
+        .project
+        .outputs
+        .paths
+        .iter()
+        .filter(|path| root.join(path).is_dir());
+    added.extend(outputs.map(|path| ManifestEntry {
+        path: path.clone(),
+        ..ManifestEntry::default()
+    }));
+    add_tree(
+        submission,
+        &root,
+        scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?,
+        TASK_DIR,
+    );
+    Ok(())
+}

@@ -1,0 +1,223 @@
+//! From a folder to its manifest. The digests of large folders are remembered, by inode and time of change.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use ignore::WalkBuilder;
+use prism_content::sha256_of;
+use prism_spec::{Manifest, ManifestEntry, limits};
+use prism_types::TimeMs;
+
+use super::{Progress, note};
+
+/// What tools keep in a project for themselves.
+const LEFT_OUT: &[&str] = &[
+    ".git",
+    ".hg",
+    ".ipynb_checkpoints",
+    "__pycache__",
+    "lost+found",
+    "nohup.out",
+];
+/// Less is read again sooner than it is looked up.
+const REMEMBERED_FROM: u64 = 32 << 20;
+
+type Found = BTreeMap<String, Metadata>;
+
+fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |e| io::Error::other(format!("{}: {e}", path.display()))
+}
+
+fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<Found> {
+    let mut found = Found::new();
+    for entry in walker.build() {
+        let entry = entry.map_err(io::Error::other)?;
+        let path = entry
+            .path()
+            .strip_prefix(root)
+            .ok()
+            .and_then(Path::to_str)
+            .ok_or_else(|| about(entry.path())(io::Error::other("its name is not UTF-8")))?;
+        let meta = entry.metadata().map_err(io::Error::other)?;
+        if entry.depth() > 0 && (meta.is_file() || meta.is_dir() || meta.is_symlink()) {
+            found.insert(path.to_owned(), meta);
+        }
+        if found.len() > limits::TREE_FILES_MAX {
+            return Err(io::Error::other(format!(
+                "it has more than {} files: show data with `volumes`",
+                limits::TREE_FILES_MAX
+            )));
+        }
+    }
+    Ok(found)
+}
+
+fn manifest(root: &Path, found: Found) -> io::Result<Manifest> {
+    let (mut done, total) = (0, found.values().map(Metadata::len).sum());
+    let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
+    let memory = crate::local::cache_dir()
+        .filter(|_| total >= REMEMBERED_FROM)
+        .map(|dir| dir.join("digests").join(name));
+    let before: BTreeMap<String, String> = memory
+        .as_ref()
+        .and_then(|file| serde_json::from_slice(&fs::read(file).ok()?).ok())
+        .unwrap_or_default();
+    let (mut known, mut manifest, mut progress, began) = (
+        BTreeMap::new(),
+        Manifest::default(),
+        Progress::new(),
+        crate::server::now().0,
+    );
+    for (path, meta) in found {
+        let (whole, mut entry) = (
+            root.join(&path),
+            ManifestEntry {
+                path,
+                ..ManifestEntry::default()
+            },
+        );
+        if meta.is_symlink() {
+            entry.link = Some(fs::read_link(&whole)?.display().to_string());
+        } else if meta.is_file() {
+            let stamp = format!(
+                "{} {} {}.{} {}",
+                meta.ino(),
+                meta.len(),
+                meta.ctime(),
+                meta.ctime_nsec(),
+                entry.path
+            );
+            let (sha256, size) = before
+                .get(&stamp)
+                .map_or_else(
+                    || File::open(&whole).and_then(sha256_of),
+                    |sha256| Ok((sha256.clone(), meta.len())),
+                )
+                .map_err(about(&whole))?;
+            // A change within the same tick of the file system's clock would not show.
+            if meta.ctime().unsigned_abs() + 2 < began / 1_000 {
+                known.insert(stamp, sha256.clone());
+            }
+            (entry.sha256, entry.size, entry.executable) =
+                (Some(sha256), size, meta.mode() & 0o100 != 0);
+            entry.modified = TimeMs(
+                u64::try_from(meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000).unwrap_or(0),
+            );
+        }
+        done += meta.len();
+        progress.tell(&format!("reading {}", root.display()), done, total);
+        manifest.entries.push(entry);
+    }
+    if let Some(file) = memory.filter(|_| known != before) {
+        let _read_again_next_time = prism_content::replace(&file, &serde_json::to_vec(&known)?);
+    }
+    Ok(manifest)
+}
+
+/// Of these files, wherever their links lead.
+pub(super) fn files(root: &Path, paths: &[String]) -> io::Result<Manifest> {
+    manifest(
+        root,
+        paths
+            .iter()
+            .map(|path| Ok((path.clone(), root.join(path).metadata()?)))
+            .collect::<io::Result<_>>()?,
+    )
+}
+
+/// Of all that is in a folder, but for conda's downloads and other environments.
+pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
+    let is_conda = root.join("conda-meta").is_dir();
+    let is_own = move |entry: &ignore::DirEntry| {
+        entry.depth() > 1
+            || !(entry.file_name() == ".git"
+                || is_conda
+                    && ["pkgs", "envs"]
+                        .iter()
+                        .any(|name| entry.file_name() == *name))
+    };
+    manifest(
+        root,
+        walk(
+            root,
+            WalkBuilder::new(root)
+                .standard_filters(false)
+                .filter_entry(is_own),
+        )?,
+    )
+}
+
+/// Of what `.gitignore` and `.prismignore` leave, without `skipped`, and with `added` in the place of what is there.
+pub(super) fn project(
+    root: &Path,
+    mut skipped: Vec<PathBuf>,
+    added: Vec<ManifestEntry>,
+) -> io::Result<Manifest> {
+    skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
+    // What this very command writes would make each start another run.
+    skipped.extend(
+        [
+            fs::read_link("/proc/self/fd/1").ok(),
+            fs::read_link("/proc/self/fd/2").ok(),
+            crate::dirs::state(),
+            crate::dirs::config(),
+        ]
+        .into_iter()
+        .flatten(),
+    );
+    let is_wanted = move |entry: &ignore::DirEntry| {
+        let is_environment = || {
+            entry.file_type().is_some_and(|kind| kind.is_dir())
+                && ["pyvenv.cfg", "conda-meta", crate::verb::job::files::MARK]
+                    .iter()
+                    .any(|mark| entry.path().join(mark).exists())
+        };
+        !LEFT_OUT.iter().any(|name| entry.file_name() == *name)
+            && !skipped.iter().any(|path| path == entry.path())
+            && !is_environment()
+    };
+    let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
+    let mut walker = WalkBuilder::new(root);
+    walker
+        .hidden(false)
+        .ignore(false)
+        .parents(is_in_git)
+        .require_git(is_in_git)
+        .add_custom_ignore_filename(".prismignore")
+        .filter_entry(is_wanted);
+    let mut manifest = manifest(root, walk(root, &walker)?)?;
+    let mut outside = None;
+    for ManifestEntry { path, link, .. } in manifest
+        .entries
+        .iter_mut()
+        .filter(|entry| entry.link.is_some())
+    {
+        let Ok(real) = root.join(&*path).canonicalize() else {
+            continue;
+        };
+        match real.strip_prefix(root) {
+            Ok(within) if link.as_ref().is_some_and(|to| to.starts_with('/')) => {
+                *link = Some(format!(
+                    "./{}{}",
+                    "../".repeat(path.matches('/').count()),
+                    within.display()
+                ))
+            }
+            Err(_) if !real.starts_with("/usr") => {
+                outside = Some(format!(
+                    "{path} is a link out of the project, to {}; tasks see that with `volumes: [{path}]`",
+                    real.display()
+                ))
+            }
+            _ => {}
+        }
+    }
+    outside.inspect(|text| note(text));
+    manifest.entries.extend(added);
+    manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+    manifest.entries.dedup_by(|a, b| a.path == b.path);
+    Ok(manifest)
+}

@@ -1,0 +1,150 @@
+//! Gives a server what it lacks of a submission's folders.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use prism_api::{ContentsOffer, MissingContent, Op, Page};
+use prism_client::Ask;
+use prism_spec::{IsolationSpec, Manifest, Piece, Submission, VolumeSpec};
+use serde_json::Value;
+
+use super::{Progress, add_tree, note, scan};
+use crate::exit::Failure;
+use crate::output::human;
+use crate::server::{Server, typed};
+
+/// Digests in one question.
+const ASKED: usize = 8_000;
+/// How long a server may take to check a large file.
+pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(300);
+
+/// Of a server that is this machine alone, whether it shows tasks its folders.
+pub async fn shows_own_folders(server: &Server) -> Option<bool> {
+    if server.is_embedded {
+        return Some(true);
+    }
+    let nodes = server
+        .ask(Ask::new(Op::NodeList).query("limit", 2))
+        .await
+        .ok()?;
+    let facts = &nodes["items"][0]["facts"];
+    let is_here = facts["hostname"].as_str() == rustix::system::uname().nodename().to_str().ok()
+        && crate::context::answers_here(&server.target().api);
+    (is_here && nodes["items"][1].is_null()).then(|| facts["allow_plain"] == true)
+}
+
+/// The body of its request, once the server has all that this names.
+///
+/// # Errors
+/// What the server says, or when a file cannot be read or changes meanwhile.
+pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Failure> {
+    if submission.local.environments.is_empty() && submission.local.uploads.is_empty() {
+        return Ok(submission.to_wire());
+    }
+    let mut submission = submission.clone();
+    let in_place = submission.spec.isolation == IsolationSpec::None
+        || shows_own_folders(server).await == Some(true);
+    for folder in std::mem::take(&mut submission.local.environments) {
+        if in_place {
+            submission.spec.volumes.push(VolumeSpec {
+                path: folder.clone(),
+                at: folder,
+                read_only: true,
+            });
+        } else {
+            let manifest = scan::environment(Path::new(&folder))
+                .map_err(|e| Failure::file(format!("cannot read the environment {folder}: {e}")))?;
+            add_tree(&mut submission, Path::new(&folder), manifest, &folder);
+        }
+    }
+    for (root, manifest) in &submission.local.uploads {
+        send(server, submission.spec.namespace.as_str(), root, manifest).await?;
+    }
+    Ok(submission.to_wire())
+}
+
+async fn send(
+    server: &Server,
+    namespace: &str,
+    root: &str,
+    manifest: &Manifest,
+) -> Result<(), Failure> {
+    let (listing, own) = (manifest.to_bytes(), manifest.tree_at("").sha256);
+    let files: BTreeMap<_, _> = manifest.files().collect();
+    let (all, mut missing) = (
+        Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own])),
+        Vec::new(),
+    );
+    for some in all.chunks(ASKED) {
+        let answer = server
+            .ask(
+                Ask::new(Op::ContentMissing)
+                    .query("namespace", namespace)
+                    .json(&ContentsOffer {
+                        sha256: some.to_vec(),
+                    }),
+            )
+            .await?;
+        for MissingContent { sha256, offset } in typed::<Page<MissingContent>>(&answer)?.items {
+            missing.push(Piece::rest(
+                &sha256,
+                files
+                    .get(&*sha256)
+                    .map_or(listing.len() as u64, |file| file.size),
+                offset,
+            ));
+        }
+    }
+    let (mut done, total, mut progress) = (
+        0,
+        missing.iter().map(|piece| piece.length).sum(),
+        Progress::new(),
+    );
+    for batch in Piece::batches(missing) {
+        let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
+        for Piece {
+            sha256,
+            offset,
+            length,
+            ..
+        } in batch
+        {
+            let at = body.len();
+            body.resize(at + length as usize, 0);
+            match files.get(&*sha256) {
+                Some(file) => File::open(Path::new(root).join(&file.path))
+                    .and_then(|open| open.read_exact_at(&mut body[at..], offset))
+                    .map_err(|e| Failure::file(format!("cannot send {}: {e}", file.path)))?,
+                None => body[at..].copy_from_slice(&listing[offset as usize..][..length as usize]),
+            }
+            done += length;
+        }
+        let sent = server
+            .ask(
+                Ask::new(Op::ContentWrite)
+                    .query("namespace", namespace)
+                    .bytes(body)
+                    .patient(PATIENCE),
+            )
+            .await;
+        sent.map_err(|e| {
+            match files
+                .iter()
+                .find(|(sha256, _)| e.message().contains(&format!("sha256:{sha256}")))
+            {
+                Some((_, file)) => {
+                    Failure::file(format!("{} changed while it was sent", file.path))
+                        .next("submit it again, or name that file in .prismignore")
+                }
+                None => e.and("the same command goes on where the upload ended"),
+            }
+        })?;
+        progress.tell(&format!("sending {root}"), done, total);
+    }
+    if total >= 1 << 20 && !server.is_embedded {
+        note(&format!("sent {} of {root}", human::size(total)));
+    }
+    Ok(())
+}

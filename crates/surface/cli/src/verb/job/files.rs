@@ -1,0 +1,256 @@
+//! `job files` and `sweep files`: what tasks have left, listed or fetched.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use prism_api::{JobView, Op, OutputFile, TaskFiles};
+use prism_client::Ask;
+use prism_content::sha256_of;
+
+use crate::exit::{Done, Exit, Failure};
+use crate::output::{Column, Out, Table, human};
+use crate::project::Progress;
+use crate::server::{Server, typed};
+
+/// In a folder that was made for fetched files, which is then no part of a project.
+pub const MARK: &str = ".prism-outputs";
+
+/// List the files that tasks have left, or fetch them.
+#[derive(clap::Args, Debug)]
+pub struct FilesArgs {
+    /// Id or name
+    pub job: String,
+    /// Fetch them into this folder; of several tasks, into one for each
+    #[arg(short, long)]
+    dir: Option<PathBuf>,
+    /// Only those of this task or beam
+    #[arg(long, visible_alias = "beam", value_name = "N")]
+    task: Option<u32>,
+    /// Only those of a sweep's best beam
+    #[arg(long, conflicts_with = "task")]
+    best: bool,
+}
+
+/// Those of all tasks that are over, or of one.
+pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<TaskFiles>, Failure> {
+    let (mut all, mut cursor) = (Vec::new(), None);
+    loop {
+        let page: prism_api::Page<TaskFiles> = typed(
+            &server
+                .ask(
+                    Ask::new(Op::JobFiles)
+                        .at(id)
+                        .maybe("task", task)
+                        .maybe("cursor", cursor),
+                )
+                .await?,
+        )?;
+        all.extend(page.items);
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// The question for one file.
+pub fn ask(id: &str, task: u32, file: &OutputFile) -> Ask {
+    Ask::new(Op::JobFile)
+        .at(id)
+        .query("task", task)
+        .query("path", &file.path)
+}
+
+/// Does it.
+///
+/// # Errors
+/// What the server or the disk says; and when there are none.
+pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
+    let job: JobView = typed(&server.ask(Ask::new(Op::JobGet).at(&args.job)).await?)?;
+    let (id, mut task, mut exit) = (job.id.to_string(), args.task, Exit::Ok);
+    let absent = |what: &str| {
+        Failure::defect(format!("{} has {what}", job.name))
+            .because(prism_types::Reason::NotFound, "")
+            .next(format!("prismctl job results {id}"))
+    };
+    if args.best {
+        let sweep = server
+            .ask(Ask::new(Op::SweepGet).at(&id).query("summary", true))
+            .await?;
+        task = Some(typed(&sweep["best"]["index"]).map_err(|_| absent("no best beam"))?);
+    }
+    if !job.status.is_final() {
+        out.note(&format!(
+            "{} is not over: these are of the tasks that are",
+            job.name
+        ));
+    }
+    let all = list(server, &id, task).await?;
+    let lacks = |of: &TaskFiles| {
+        of.problem
+            .clone()
+            .or_else(|| Some(format!("it wrote no {}", of.missing.first()?)))
+    };
+    for (task, why) in all
+        .iter()
+        .filter_map(|of| Some((of.task, lacks(of)?)))
+        .take(5)
+    {
+        out.note(&format!("outputs of task {task}: {why}"));
+    }
+    if all.iter().any(|of| of.problem.is_some()) {
+        exit = Exit::Partial;
+    }
+    let files: Vec<(u32, &OutputFile)> = all
+        .iter()
+        .flat_map(|of| of.files.iter().map(|file| (of.task, file)))
+        .collect();
+    if files.is_empty() {
+        return Err(absent(
+            "left no such files; those of failed tasks are kept with `outputs: {paths: […], on_failure: true}`",
+        ));
+    }
+    let Some(dir) = &args.dir else {
+        let mut table = Table::new([
+            ("task", Column::Right),
+            ("size", Column::Right),
+            ("path", Column::Whole),
+        ]);
+        files.iter().for_each(|(task, file)| {
+            table.row([task.to_string(), human::size(file.size), file.path.clone()])
+        });
+        let items = files.iter().map(|(task, file)| serde_json::json!({"task": task, "path": file.path, "size": file.size, "sha256": file.sha256}));
+        return out
+            .doc(
+                &serde_json::json!({"items": Vec::from_iter(items), "next": null}),
+                || table,
+            )
+            .map(|()| exit);
+    };
+    if let Some(new) = dir
+        .ancestors()
+        .filter(|dir| *dir != Path::new("") && !dir.exists())
+        .last()
+    {
+        fs::create_dir_all(dir)
+            .and_then(|()| fs::write(new.join(MARK), ""))
+            .map_err(unwritten(dir))?;
+    }
+    let (mut done, total, mut progress) = (
+        0,
+        files.iter().map(|(_, file)| file.size).sum(),
+        Progress::new(),
+    );
+    for (of, file) in &files {
+        let top = if task.is_some() || job.counts.total == 1 {
+            dir.clone()
+        } else {
+            dir.join(of.to_string())
+        };
+        fetch(server, ask(&id, *of, file), file, &top, |has| {
+            progress.tell("fetching", done + has, total)
+        })
+        .await?;
+        done += file.size;
+    }
+    let whose = task.map_or(String::new(), |task| format!(" of task {task}"));
+    out.note(&format!(
+        "{}{whose} ({}) in {}",
+        human::plural(files.len() as u64, "file"),
+        human::size(total),
+        dir.display()
+    ));
+    Ok(exit)
+}
+
+fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |e| {
+        Failure::failed(
+            prism_types::Fault::Output,
+            format!("cannot write {}: {e}", path.display()),
+        )
+    }
+}
+
+/// It has its name only when it is whole and checked; what has come stays for the next try.
+async fn fetch(
+    server: &Server,
+    ask: Ask,
+    file: &OutputFile,
+    top: &Path,
+    mut tell: impl FnMut(u64),
+) -> Result<(), Failure> {
+    let (path, is_right) = (top.join(&file.path), |path: &Path| {
+        File::open(path)
+            .and_then(sha256_of)
+            .is_ok_and(|(found, _)| found == file.sha256)
+    });
+    let failed = unwritten(&path);
+    if !prism_spec::is_beneath(&file.path) || !prism_spec::is_digest(&file.sha256) {
+        return Err(failed(io::ErrorKind::InvalidFilename.into()));
+    }
+    if is_right(&path) {
+        return Ok(());
+    }
+    let partial = path.with_file_name(format!(".{}.part", file.sha256));
+    fs::create_dir_all(path.parent().unwrap_or(top)).map_err(&failed)?;
+    let mut to = File::options()
+        .append(true)
+        .create(true)
+        .mode(if file.executable { 0o777 } else { 0o666 })
+        .open(&partial)
+        .map_err(&failed)?;
+    let mut has = to.metadata().map_err(&failed)?.len();
+    if has < file.size {
+        let mut from = server.client().download(ask, has).await?;
+        while let Some(data) = from.next().await? {
+            to.write_all(&data).map_err(&failed)?;
+            has += data.len() as u64;
+            tell(has);
+        }
+    }
+    if !is_right(&partial) {
+        fs::remove_file(partial).map_err(&failed)?;
+        return Err(failed(io::Error::other(
+            "what came has another digest than what the task wrote",
+        )));
+    }
+    fs::rename(partial, &path).map_err(failed)
+}
+
+/// At the end of `run`: those of the best beam, or all, into a folder of that run's own.
+pub async fn of_run(
+    server: &Server,
+    spec: &prism_spec::JobSpec,
+    id: &str,
+    exit: Exit,
+    out: &Out,
+) -> Exit {
+    let (dir, best) = (
+        format!("prism-outputs/{}-{id}", spec.name),
+        spec.sweep().is_some_and(|sweep| sweep.objective.is_some()),
+    );
+    match run(
+        &FilesArgs {
+            job: id.to_owned(),
+            dir: Some(dir.into()),
+            task: None,
+            best,
+        },
+        server,
+        out,
+    )
+    .await
+    {
+        Ok(Exit::Ok) => return exit,
+        Ok(_) => {}
+        Err(e) => out.note(e.message()),
+    }
+    if exit == Exit::Ok {
+        Exit::Partial
+    } else {
+        exit
+    }
+}

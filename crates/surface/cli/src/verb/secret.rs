@@ -1,0 +1,132 @@
+//! `secret`: values that work gets, and nobody reads back.
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use prism_api::{Op, SecretView};
+use prism_client::Ask;
+use prism_spec::{SecretUse, limits};
+use serde_json::{Value, json};
+
+use crate::exit::{Done, Exit, Failure};
+use crate::local::Secrets;
+use crate::output::{Column, Out, Table, human};
+use crate::server::{Server, typed_all};
+
+/// Keep passwords and keys for work.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl secret set hf-token
+  printenv API_KEY | prismctl secret set api-key
+  prismctl secret set deploy-key --file id_ed25519
+
+A job or sandbox with `secrets: [hf-token]` has it as $HF_TOKEN.")]
+pub struct SecretArgs {
+    #[command(subcommand)]
+    command: SecretCommand,
+    /// Those of runs without a server, even if one is known
+    #[arg(long, global = true)]
+    pub local: bool,
+}
+
+#[derive(Subcommand, Debug)]
+enum SecretCommand {
+    /// Set one to what standard input has; a terminal does not show it
+    Set {
+        /// Its name
+        name: String,
+        /// Take the value from this file
+        #[arg(long, visible_alias = "from-file")]
+        file: Option<PathBuf>,
+    },
+    /// List them, without their values
+    Ls,
+    /// Remove one; what runs keeps its value
+    Rm {
+        /// Its name
+        name: String,
+    },
+}
+
+fn typed_unseen() -> io::Result<Vec<u8>> {
+    use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+    let (before, mut line) = (tcgetattr(io::stdin())?, String::new());
+    let mut silent = before.clone();
+    silent.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Now, &silent)?;
+    crate::project::note("type its value, then Enter:");
+    let read = io::stdin().read_line(&mut line);
+    tcsetattr(io::stdin(), OptionalActions::Flush, &before)?;
+    read.map(|_| line.trim_end_matches('\n').into())
+}
+
+fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
+    let most = limits::SECRET_MAX as u64;
+    let value = match file {
+        Some(file) => crate::spec_file::at_most(std::fs::File::open(file)?, most),
+        None if io::stdin().is_terminal() => typed_unseen(),
+        None => crate::spec_file::at_most(crate::stdio::stdin(), most),
+    }?;
+    match value.trim_ascii() {
+        [] => Err(io::Error::other("its value is empty")),
+        _ => Ok(value),
+    }
+}
+
+/// Does it, on a server or for runs without one.
+///
+/// # Errors
+/// What the server or the disk says.
+pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
+    let (name, file) = match args.command {
+        SecretCommand::Set { name, file } => (name, Some(file)),
+        SecretCommand::Rm { name } => (name, None),
+        SecretCommand::Ls => {
+            let list = match server {
+                Some(server) => {
+                    crate::listing::pages(server, &Ask::new(Op::SecretList), u32::MAX).await?
+                }
+                None => {
+                    json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
+                }
+            };
+            return out
+                .print(&crate::listing::rendered(out, &list, &table)?)
+                .map(|()| Exit::Ok);
+        }
+    };
+    SecretUse::check_name(&name).map_err(Failure::usage)?;
+    let failed = |e: io::Error| Failure::file(format!("secret {name}: {e}"));
+    let value = file.map(value).transpose().map_err(failed)?;
+    let done = if value.is_some() { "set" } else { "removed" };
+    match (server, value) {
+        (Some(server), Some(value)) => drop(
+            server
+                .ask(Ask::new(Op::SecretSet).at(&name).bytes(value))
+                .await?,
+        ),
+        (Some(server), None) => drop(server.ask(Ask::new(Op::SecretRemove).at(&name)).await?),
+        (None, Some(value)) => Secrets::here()
+            .and_then(|all| all.set(&name, &value))
+            .map_err(failed)?,
+        (None, None) => Secrets::here()
+            .and_then(|all| all.remove(&name))
+            .map_err(failed)?,
+    }
+    out.note(&format!("secret {name} is {done}"));
+    Ok(Exit::Ok)
+}
+
+fn table(items: &[Value]) -> Result<Table, Failure> {
+    let mut table = Table::new([
+        ("name", Column::Whole),
+        ("namespace", Column::Cut),
+        ("set", Column::Whole),
+    ]);
+    for secret in typed_all::<SecretView>(items)? {
+        table.row([secret.name, secret.namespace, human::moment(secret.updated)]);
+    }
+    Ok(table)
+}

@@ -1,0 +1,85 @@
+//! A sweep with `repeat`, as one row for each point: means, and spreads as `FIELD_std`.
+
+use std::collections::BTreeMap;
+
+use prism_api::{BeamStatus, BeamView, SweepView};
+use prism_spec::{SEED, mean_and_spread};
+use serde_json::{Map, Value};
+
+use super::beams::number;
+
+/// Of a sweep whose results are flat. A point is its first beam, or one that has not ended well.
+pub(super) fn by_point(sweep: &SweepView) -> Option<SweepView> {
+    let (repeat, mut groups) = (
+        sweep.repeat? as usize,
+        BTreeMap::<u64, Vec<&BeamView>>::new(),
+    );
+    for beam in &sweep.completed {
+        groups
+            .entry(u64::from(beam.index).checked_sub(beam.point.get(SEED)?.as_u64()?)?)
+            .or_default()
+            .push(beam);
+    }
+    let objective = sweep.objective.as_ref().map(|objective| &objective.metric);
+    let mut points = SweepView {
+        completed: groups
+            .values()
+            .map(|seeds| joined(seeds, repeat, objective))
+            .collect(),
+        ..sweep.clone()
+    };
+    points.parameters.retain(|name| name != SEED);
+    Some(points)
+}
+
+fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> BeamView {
+    let is_good =
+        |beam: &BeamView| matches!(beam.status, BeamStatus::Done | BeamStatus::EarlyStopped);
+    let results: Vec<_> = seeds
+        .iter()
+        .filter(|beam| is_good(beam))
+        .filter_map(|beam| beam.result.as_ref()?.as_object())
+        .collect();
+    let values = |name: &String| {
+        Vec::from_iter(
+            results
+                .iter()
+                .filter_map(|result| number(result.get(name)?)),
+        )
+    };
+    let mut result = Map::new();
+    for name in objective
+        .into_iter()
+        .chain(results.iter().flat_map(|result| result.keys()))
+        .filter(|name| *name != SEED)
+    {
+        // A mean of the seeds that went well would flatter the point.
+        if !result.contains_key(name) && values(name).len() == repeat {
+            let (mean, spread) = mean_and_spread(&values(name));
+            result.insert(name.clone(), mean.into());
+            result.extend(
+                (!seeds[0].point.contains_key(name))
+                    .then(|| (format!("{name}_std"), Value::from(spread))),
+            );
+        }
+    }
+    result.insert(
+        "seeds".to_owned(),
+        objective
+            .map_or(results.len(), |name| values(name).len())
+            .into(),
+    );
+    let shown = seeds
+        .iter()
+        .copied()
+        .find(|beam| !is_good(beam))
+        .unwrap_or(seeds[0]);
+    BeamView {
+        result: Some(result.into()),
+        wall_ms: Some(
+            seeds.iter().filter_map(|beam| beam.wall_ms).sum::<u64>() / seeds.len() as u64,
+        ),
+        memory_peak: seeds.iter().filter_map(|beam| beam.memory_peak).max(),
+        ..shown.clone()
+    }
+}

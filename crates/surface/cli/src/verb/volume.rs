@@ -1,0 +1,113 @@
+//! `volume`: folders that outlive tasks.
+
+use clap::Subcommand;
+use prism_api::{Op, VolumeCreate, VolumeView};
+use prism_client::Ask;
+use prism_types::{Bytes, Name};
+use serde_json::Value;
+
+use crate::exit::{Done, Exit, Failure};
+use crate::listing::{WatchArgs, show};
+use crate::output::{Column, Out, Table, human};
+use crate::server::{Server, typed_all};
+
+/// Make and list the volumes that work asks for by name.
+#[derive(Subcommand, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl volume create cache --size 20Gi
+  prismctl volume ls
+
+Work with `volumes: [{name: cache, at: /cache}]` runs on the node that has it.")]
+pub enum VolumeCommand {
+    /// Make a managed volume, or give it another size
+    Create {
+        /// Its name
+        name: Name,
+        /// What it may hold, such as 20Gi
+        #[arg(long)]
+        size: Bytes,
+        /// On this node [default: the one with most room]
+        #[arg(long)]
+        node: Option<String>,
+    },
+    /// List managed volumes, and the folders that nodes offer
+    Ls(WatchArgs),
+    /// Remove a managed volume with its files
+    Rm {
+        /// Its name
+        name: Name,
+    },
+}
+
+/// Does it.
+///
+/// # Errors
+/// What the server says, or when the output cannot be written.
+pub async fn run(command: VolumeCommand, server: &Server, out: &Out) -> Done {
+    match command {
+        VolumeCommand::Create { name, size, node } => {
+            let answer = server
+                .ask(
+                    Ask::new(Op::VolumePut)
+                        .at(name.as_str())
+                        .json(&VolumeCreate { size, node }),
+                )
+                .await?;
+            let table = table(std::slice::from_ref(&answer))?;
+            out.doc(&answer, || table)?;
+        }
+        VolumeCommand::Ls(watch) => {
+            show(
+                server,
+                out,
+                Ask::new(Op::VolumeList),
+                1_000_000,
+                watch,
+                table,
+            )
+            .await?
+        }
+        VolumeCommand::Rm { name } => {
+            server
+                .ask(
+                    Ask::new(Op::VolumeRemove)
+                        .at(name.as_str())
+                        .patient(crate::project::upload::PATIENCE),
+                )
+                .await?;
+            out.note(&format!("volume {name} is removed"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn table(items: &[Value]) -> Result<Table, Failure> {
+    let mut table = Table::new([
+        ("name", Column::Whole),
+        ("node", Column::Cut),
+        ("namespace", Column::Extra),
+        ("used", Column::Right),
+        ("size", Column::Right),
+        ("kind", Column::Cut),
+    ]);
+    for volume in typed_all::<VolumeView>(items)? {
+        let kind = match (volume.owner, volume.size) {
+            (Some(owner), _) => format!("goes with {owner}"),
+            (None, Some(_)) => "kept".to_owned(),
+            (None, None) => format!(
+                "offered{}",
+                if volume.read_only { ", read-only" } else { "" }
+            ),
+        };
+        table.row([
+            volume.name,
+            volume.node,
+            volume.namespace.unwrap_or_default(),
+            volume.used.map(human::size).unwrap_or_default(),
+            volume.size.map(|size| size.to_string()).unwrap_or_default(),
+            kind,
+        ]);
+    }
+    Ok(table)
+}

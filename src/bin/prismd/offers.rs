@@ -1,0 +1,120 @@
+//! Settings of what the node offers to work, of its registries, and of its bucket.
+
+use std::os::unix::fs::FileTypeExt;
+use std::path::PathBuf;
+
+use prism_content::{Bucket, Registries};
+use prism_node::Offers;
+use prism_types::{Bytes, Name};
+
+pub(crate) const FILE_KEYS: [&str; 6] = [
+    "volume",
+    "device",
+    "registries",
+    "registry_mirror",
+    "image_cache",
+    "bucket",
+];
+
+// As flags, and as keys of the file.
+#[derive(Debug, Default, clap::Args, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct OfferArgs {
+    /// Offer a folder to all work by a name; may be repeated
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_VOLUME",
+        value_delimiter = ',',
+        value_name = "NAME=DIR[:ro]"
+    )]
+    volume: Vec<String>,
+    /// Offer a device file to all work by a name; may be repeated, also with one name
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_DEVICE",
+        value_delimiter = ',',
+        value_name = "NAME=FILE"
+    )]
+    device: Vec<String>,
+    /// Pull images from these registries only, and from mirrors [default: any]
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_REGISTRIES",
+        value_delimiter = ',',
+        value_name = "HOSTS"
+    )]
+    registries: Vec<String>,
+    /// Ask this before a registry, docker.io unless named; may be repeated
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_REGISTRY_MIRROR",
+        value_delimiter = ',',
+        value_name = "[HOST=]URL"
+    )]
+    registry_mirror: Vec<String>,
+    /// What pulled images may take, packed; those unused for longest go [default: 10Gi]
+    #[arg(long, global = true, env = "PRISM_IMAGE_CACHE", value_name = "SIZE")]
+    image_cache: Option<Bytes>,
+    /// Copy outputs of tasks to s3://NAME/FOLDER or https://HOST/NAME/FOLDER, with the usual AWS_ variables
+    #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
+    bucket: Option<String>,
+}
+
+fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, std::fs::Metadata), String> {
+    let wrong = |why: &dyn std::fmt::Display| format!("{flag} {text}: {why}");
+    let (name, path) = text
+        .split_once('=')
+        .ok_or_else(|| wrong(&"expected NAME=PATH"))?;
+    let path = std::path::absolute(path).map_err(|e| wrong(&e))?;
+    let found = path.metadata().map_err(|e| wrong(&e))?;
+    Ok((name.parse().map_err(|e| wrong(&e))?, path, found))
+}
+
+pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<Offers, String> {
+    let or = |given: Vec<String>, of_file| if given.is_empty() { of_file } else { given };
+    let mut offers = Offers::default();
+    for text in or(args.volume, file.volume) {
+        let (name, path, _) = named(
+            "--volume",
+            text.trim_end_matches(":ro").trim_end_matches(":rw"),
+        )?;
+        if offers
+            .volumes
+            .insert(name, (path, text.ends_with(":ro")))
+            .is_some()
+        {
+            return Err(format!("--volume {text}: its name is given twice"));
+        }
+    }
+    for text in or(args.device, file.device) {
+        let (name, path, found) = named("--device", &text)?;
+        if !path.starts_with("/dev")
+            || !(found.file_type().is_char_device() || found.file_type().is_block_device())
+        {
+            return Err(format!(
+                "--device {text}: expected a device file beneath /dev"
+            ));
+        }
+        offers.devices.entry(name).or_default().push(path);
+    }
+    offers.registries = Registries::new(
+        &or(args.registries, file.registries),
+        &or(args.registry_mirror, file.registry_mirror),
+    )
+    .map_err(|why| format!("--registry-mirror: {why}"))?;
+    offers.image_cache = args
+        .image_cache
+        .or(file.image_cache)
+        .unwrap_or(offers.image_cache);
+    offers.bucket = args
+        .bucket
+        .or(file.bucket)
+        .map(|url| Bucket::new(&url))
+        .transpose()
+        .map_err(|why| format!("--bucket: {why}"))?;
+    Ok(offers)
+}

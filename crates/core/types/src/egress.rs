@@ -1,7 +1,7 @@
 //! Where a run may connect to, and what it publishes.
 
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::sync::LazyLock;

@@ -252,11 +252,13 @@ mod tests {
     #[test]
     fn room_is_counted_in_every_dimension() {
         let need = Resources {
+            gpu: MilliGpu::NONE,
             cpu: MilliCpu(500),
             memory: Bytes::mib(256),
             disk: Bytes(0),
         };
         let room = Resources {
+            gpu: MilliGpu::NONE,
             cpu: MilliCpu(2000),
             memory: Bytes::mib(600),
             disk: Bytes(0),

@@ -1,5 +1,5 @@
 //! The network of a run that has one. Its namespace has no link to the host's: a relay, one small process beside the run, reads its packets
-//! from a TUN device, and makes those connections itself that the run's rules allow. The reasons are in `docs/adr/0030-network.md`.
+//! from a TUN device, and makes those connections itself that the run's rules allow.
 
 #![forbid(unsafe_code)]
 

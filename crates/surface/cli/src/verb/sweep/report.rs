@@ -12,11 +12,7 @@ use crate::verb::job::{self, files};
 
 /// Of all pictures together, in bytes.
 const PICTURES_MAX: u64 = 64 << 20;
-const HEAD: &str = r#"<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
-<meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:; style-src 'unsafe-inline'">
-<style>body{font:15px system-ui,sans-serif;margin:2rem;color:#222}table{border-collapse:collapse}td,th{padding:.2rem .7rem;text-align:right;
-border-bottom:1px solid #ddd}figure{display:inline-block;margin:.5rem}img,svg{max-width:min(420px,100%)}text{font-size:11px}</style>
-"#;
+const HEAD: &str = include_str!("report_head.html");
 
 fn text(raw: &str) -> String {
     raw.replace('&', "&amp;")

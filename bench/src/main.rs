@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod beside_parallel;
 mod beside_xargs;
 mod burst;
 mod exhaustion;
@@ -11,6 +12,7 @@ mod failover;
 mod fleet;
 mod host;
 mod idle_footprint;
+mod image_start;
 mod node;
 mod placement;
 mod plane;
@@ -19,6 +21,7 @@ mod procs;
 mod sandbox_start;
 mod searches;
 mod servers;
+mod shell;
 mod slow_members;
 mod stats;
 mod store_commit;
@@ -57,6 +60,11 @@ struct Bench {
 
 const BENCHES: &[Bench] = &[
     Bench {
+        name: "beside-parallel",
+        about: "a sweep of a project with packages, data and outputs, beside GNU parallel",
+        run: beside_parallel::run,
+    },
+    Bench {
         name: "beside-xargs",
         about: "short programs, programs with threads and compilations, beside `xargs -P` with as many at once",
         run: beside_xargs::run,
@@ -80,6 +88,11 @@ const BENCHES: &[Bench] = &[
         name: "idle-footprint",
         about: "memory and processor time of an idle single node",
         run: idle_footprint::run,
+    },
+    Bench {
+        name: "image-start",
+        about: "the first command on an image from a registry, and later ones, beside `docker run`",
+        run: image_start::run,
     },
     Bench {
         name: "placement",

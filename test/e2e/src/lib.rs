@@ -26,6 +26,7 @@ pub use place::Place;
 pub use procs::{Process, alive, beneath, kill, kill_group, supervisor};
 pub use program::{Output, Running};
 pub use server::{Server, Shared};
+pub use shell::SHELL_WORDS;
 pub use wait::{LIMIT, until, until_within};
 
 /// Whether tests run at full size, as `cargo xtask test --long` asks.

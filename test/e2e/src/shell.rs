@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::{Place, Server};
 
 /// Stops at the first line that fails, and has a few words for what is expected.
-const BEFORE: &str = r#"set -Eeu
+pub const SHELL_WORDS: &str = r#"set -Eeu
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
 trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
 sb() { prismctl sandbox "$@"; }
@@ -44,7 +44,7 @@ impl Place {
             )
             .current_dir(self.work())
             .stdin(std::process::Stdio::null())
-            .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{BEFORE}{lines}")])
+            .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{SHELL_WORDS}{lines}")])
             .arg(prismctl.get_program());
         self.launch(bash).wait(Duration::from_secs(900)).expect(0);
     }

@@ -200,7 +200,7 @@ const OF_CLUSTERS: &[&str] = &[
 ];
 
 /// End-to-end tests that make networks.
-const OF_NETWORKS: &[&str] = &["capture", "single_instance", "tls"];
+const OF_NETWORKS: &[&str] = &["attachments", "capture", "single_instance", "tls"];
 
 fn kind(program: &TestProgram) -> Kind {
     match program.package.as_str() {
@@ -441,7 +441,14 @@ fn sandbox_root(session: &Session<'_>) -> Result<Outcome> {
 
 /// End-to-end tests that are shown as an ordinary user as well: those of what runs sandboxes and processes, and of what people see. What
 /// is said over a wire, among servers, or under faults of the disk is the same for every user.
-const AS_USER_TOO: &[&str] = &["hostile_paths", "jobs", "sandboxes", "shutdown", "surface"];
+const AS_USER_TOO: &[&str] = &[
+    "hostile_paths",
+    "jobs",
+    "projects",
+    "sandboxes",
+    "shutdown",
+    "surface",
+];
 
 /// The same with `--long`: what takes long, and asks nothing of a user that the others do not.
 const AS_USER_IF_LONG: &[&str] = &[

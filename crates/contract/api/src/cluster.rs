@@ -79,6 +79,8 @@ wire! {
         /// For an administrator of all namespaces: what a careful one would change, a sentence each.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cautions: Option<Vec<String>>,
+        /// Whether whoever asks has the right to plain tasks and to folders of a node.
+        pub allow_plain: Option<bool>,
         /// Revision of the store.
         pub revision: u64,
         /// When this server started.

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use prism_types::PublishedPort;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, LocalSet, spawn_local};
@@ -72,10 +71,7 @@ fn live(dir: &Path, run: &str) -> Fallible<()> {
                 .map_or(String::new(), ToString::to_string)
         )?;
         let (relay, published) = started?;
-        AsyncFd::with_interest(process, Interest::READABLE)?
-            .readable()
-            .await?
-            .retain_ready();
+        watch(process)?.readable().await?.retain_ready();
         drop(published);
         let ended = Instant::now();
         loop {
@@ -86,6 +82,14 @@ fn live(dir: &Path, run: &str) -> Fallible<()> {
             }
         }
     })
+}
+
+#[expect(
+    deprecated,
+    reason = "unsound only for a type that does not own its descriptor"
+)]
+fn watch(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    AsyncFd::new(fd)
 }
 
 fn receive(from: &UnixStream) -> io::Result<OwnedFd> {
@@ -113,7 +117,7 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> Fallible<(Rc<Relay>
         ));
     }
     let relay = Rc::new(Relay {
-        device: Device(AsyncFd::new(device)?),
+        device: Device(watch(device)?),
         authority: settings
             .credentials
             .iter()

@@ -17,6 +17,7 @@ pub(crate) struct Work<'a> {
     pub paths: &'a [prism_spec::VolumeSpec],
     pub isolation: IsolationSpec,
     pub resources: Resources,
+    pub may_run_plain: bool,
 }
 
 /// A node's refusal as one of a field.
@@ -31,6 +32,12 @@ pub(crate) fn about(field: &str, e: Rejection) -> Refusal {
 impl Work<'_> {
     /// `fit` is the parameter of that name.
     pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> Answered<()> {
+        // The state refuses it, and nothing is to be made for it first.
+        if !self.may_run_plain
+            && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
+        {
+            return Ok(());
+        }
         let is_there = |s: &State| {
             self.attached
                 .secrets

@@ -70,6 +70,15 @@ impl Ask {
         Err(Refusal::new(Reason::Conflict, why))
     }
 
+    /// Whether whoever asks has the right to work that reaches a machine itself.
+    pub(crate) fn may_run_plain(&self, state: &prism_state::State) -> bool {
+        self.caller.as_ref().is_none_or(|caller| {
+            state
+                .token(caller.token)
+                .is_some_and(|token| state.may_run_plain(token))
+        })
+    }
+
     /// Who asks, for the audit event of what changes.
     pub(crate) fn origin(&self) -> Option<Origin> {
         let caller = self.caller.as_ref()?;

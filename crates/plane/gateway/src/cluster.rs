@@ -107,6 +107,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
                 cautions: ask
                     .is_admin_everywhere()
                     .then(|| crate::cautions::of(s, app.config.tls, now)),
+                allow_plain: Some(ask.may_run_plain(s)),
                 revision: store.revision.0,
                 started: app.started,
                 now,

@@ -108,8 +108,10 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
     {
         let call = hold(spec, Some(job));
         copies.push(tokio::spawn(async move {
-if let Err(e) = server.service.data(call).await { tracing::warn!(%job, node = %server.id, error = %e, "a server has no copy of a job's files"); }
-}));
+            if let Err(e) = server.service.data(call).await {
+                tracing::warn!(%job, node = %server.id, error = %e, "a server has no copy of a job's files");
+            }
+        }));
     }
     let _they_go_on = tokio::time::timeout(COPIES, futures::future::join_all(copies)).await;
 }

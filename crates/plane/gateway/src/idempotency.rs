@@ -83,12 +83,21 @@ pub(crate) async fn for_namespace(
 
 /// A job without the times of its files, if it has any: the same project has others after it was checked out anew.
 fn without_times(body: &[u8]) -> Option<Vec<u8>> {
-    const TIMES: &[u8] = br#""file_times""#;
-    if !body.windows(TIMES.len()).any(|part| part == TIMES) {
+    let has = |field: &[u8]| body.windows(field.len()).any(|part| part == field);
+    if !has(br#""file_times""#) && !has(br#""trees""#) {
         return None;
     }
     let mut job: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(body).ok()?;
-    job.remove("file_times")?;
+    let times = job.remove("file_times");
+    match job.get_mut("trees").and_then(|trees| trees.as_array_mut()) {
+        // A tree's `version` is its digest without them.
+        Some(trees) => trees
+            .iter_mut()
+            .filter_map(|tree| tree.as_object_mut())
+            .filter(|tree| tree.contains_key("version"))
+            .for_each(|tree| drop(tree.remove("sha256"))),
+        None => drop(times?),
+    }
     serde_json::to_vec(&job).ok()
 }
 

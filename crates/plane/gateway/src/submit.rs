@@ -46,6 +46,7 @@ pub(crate) fn unexpected(reply: &Reply) -> Refusal {
 async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     let (key, origin, sight) = (ask.key.clone(), ask.origin(), ask.sight());
     let fit = ask.query.given("fit");
+    let may_run_plain = app.control.read(|s| ask.may_run_plain(s)).await;
     let Ask {
         body, room, effect, ..
     } = ask;
@@ -78,6 +79,7 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
             paths: &spec.volumes,
             isolation: spec.isolation,
             resources: spec.resources,
+            may_run_plain,
         };
         work.admit(app, fit).await?;
     }
@@ -180,6 +182,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
             paths: &[],
             isolation: prism_spec::IsolationSpec::Sandbox,
             resources: spec.resources,
+            may_run_plain: app.control.read(|s| ask.may_run_plain(s)).await,
         };
         work.admit(app, ask.query.given("fit")).await?;
     }

@@ -252,9 +252,13 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
         match job.or(sandbox) {
-Some(user) => Err(Refusal::new(Reason::Conflict, format!("{user} uses it"))),
-None => find(s, &key).ok_or_else(|| Refusal::not_found(format!("namespace {namespace} keeps no such volume; one with an owner is removed with that"))),
-}
+            Some(user) => Err(Refusal::new(Reason::Conflict, format!("{user} uses it"))),
+            None => find(s, &key).ok_or_else(|| {
+                Refusal::not_found(format!(
+                    "namespace {namespace} keeps no such volume; one with an owner is removed with that"
+                ))
+            }),
+        }
     };
     let (node, _) = app.control.read(unused).await?;
     app.on_node(ask, Subject::Namespace(namespace), async {

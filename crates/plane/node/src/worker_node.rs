@@ -239,6 +239,7 @@ impl WorkerNode {
             if self.runs_end {
                 let _ended_or_panicked =
                     tokio::task::spawn_blocking(move || self.runtime.shutdown()).await;
+                prism_worker::Worker::remove_secrets(self.id);
             }
         })
     }

@@ -10,6 +10,8 @@ pub struct Example {
     pub about: &'static str,
     /// The file for `prismctl run`.
     pub run: &'static str,
+    /// What has to be run in its directory first.
+    pub prepare: Option<&'static str>,
     /// All its files.
     pub files: &'static [(&'static str, &'static [u8])],
 }
@@ -29,26 +31,41 @@ pub const ALL: &[Example] = &[
         name: "digits",
         about: "a sweep that trains a small network on handwritten digits, 24 times",
         run: "sweep.yaml",
+        prepare: None,
         files: files!("digits": "README.md", "bayes.yaml", "digits.csv.gz", "sweep.yaml", "train.py"),
     },
     Example {
         name: "hello-job",
         about: "the smallest job, one command eight times",
         run: "job.yaml",
+        prepare: None,
         files: files!("hello-job": "README.md", "job.yaml"),
     },
     Example {
         name: "map-job",
         about: "one task for each line of a file",
         run: "job.yaml",
+        prepare: None,
         files: files!("map-job": "README.md", "count.py", "job.yaml", "lines.txt"),
     },
     Example {
         name: "runners",
         about: "one problem, three programs that try it, and a summary",
         run: "sweep.yaml",
+        prepare: None,
         files: files!(
             "runners": "README.md", "grid.py", "random_search.py", "sgd.py", "summarise.py", "sweep.yaml"
+        ),
+    },
+    Example {
+        name: "turbine",
+        about: "a project with packages from PyPI, a data set and a model to keep",
+        run: "sweep.yaml",
+        prepare: Some(
+            "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && .venv/bin/python simulate.py",
+        ),
+        files: files!(
+            "turbine": ".gitignore", "README.md", "features.py", "requirements.txt", "simulate.py", "sweep.yaml", "train.py"
         ),
     },
 ];

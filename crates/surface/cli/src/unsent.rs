@@ -109,6 +109,12 @@ impl Origin {
                 self.volume(folder)
             ));
         }
+        if spec.has_project() {
+            return Some(format!(
+                "{path} is here; a project is without what .gitignore and .prismignore name, and its `outputs` begin empty: name it in `files`, or {}",
+                self.volume(&path)
+            ));
+        }
         // From the working directory of the task it would be found under another name only.
         let (go_to, path) = match beside.is_empty() || name.is_module {
             true => (self.folder.clone(), path),
@@ -166,6 +172,11 @@ impl Origin {
                 && !spec.files.iter().any(|file| is_sent(&file.path))
                 && !volumes::shows(spec, &self.folder.join(folder).join("any"))
         })?;
+        if spec.has_project() {
+            return Some(format!(
+                "a project is without what .gitignore and .prismignore name; for a task that writes to {folder}: outputs: [{folder}]"
+            ));
+        }
         Some(format!(
             "{folder} is a folder here, and tasks have none of this name: {}",
             self.volume(folder)

@@ -50,6 +50,7 @@ use draft::Draft;
 pub use restore::{
     BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, Restored, is_empty as is_restorable, restore,
 };
+pub use token::reaches_node;
 
 pub(crate) use drain::next as next_drain;
 

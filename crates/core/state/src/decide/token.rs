@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{IsolationSpec, JobSpec};
+use prism_spec::{Attachments, IsolationSpec, JobSpec, VolumeSpec};
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
 use super::draft::Draft;
@@ -63,40 +63,42 @@ pub(super) fn forget_expired(d: &mut Draft<'_>) {
 
 /// Refuses work that reaches a machine itself to a token without the right to it.
 pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
-    let what = match spec.isolation {
-        IsolationSpec::None => "`isolation: none`",
-        IsolationSpec::Sandbox if !spec.volumes.is_empty() => "`volumes`",
-        IsolationSpec::Sandbox => return may_attach(d, &spec.attached),
-    };
     needs_plain(
         d,
-        &format!("a job with {what} has the rights of the node's own account"),
+        reaches_node(spec.isolation, &spec.volumes, &spec.attached),
     )
 }
 
-/// The same for what any kind of work gets.
-pub(super) fn may_attach(
-    d: &Draft<'_>,
-    attached: &prism_spec::Attachments,
-) -> Result<(), Rejection> {
-    if !attached.paths.is_empty() {
-        needs_plain(
-            d,
-            "a volume by its `path` has the rights of the node's own account",
-        )
+/// The same for a sandbox.
+pub(super) fn may_attach(d: &Draft<'_>, attached: &Attachments) -> Result<(), Rejection> {
+    needs_plain(d, reaches_node(IsolationSpec::Sandbox, &[], attached))
+}
+
+/// How some work reaches its machine itself, if it does.
+pub fn reaches_node(
+    isolation: IsolationSpec,
+    paths: &[VolumeSpec],
+    attached: &Attachments,
+) -> Option<String> {
+    let as_account = |what: &str| Some(format!("{what} has the rights of the node's own account"));
+    if isolation == IsolationSpec::None {
+        as_account("a job with `isolation: none`")
+    } else if !paths.is_empty() {
+        as_account("a job with `volumes`")
+    } else if !attached.paths.is_empty() {
+        as_account("a volume by its `path`")
     } else if let Some(rule) = attached.network.iter().find(|rule| rule.opens_private()) {
-        needs_plain(
-            d,
-            &format!("network: {rule} is a way into the node's own network"),
-        )
-    } else if !attached.publish.is_empty() {
-        needs_plain(d, "`publish` takes a port of the node itself")
+        Some(format!(
+            "network: {rule} is a way into the node's own network"
+        ))
     } else {
-        Ok(())
+        (!attached.publish.is_empty())
+            .then(|| "`publish` takes a port of the node itself".to_owned())
     }
 }
 
-fn needs_plain(d: &Draft<'_>, why: &str) -> Result<(), Rejection> {
+fn needs_plain(d: &Draft<'_>, why: Option<String>) -> Result<(), Rejection> {
+    let Some(why) = why else { return Ok(()) };
     let Some(actor) = &d.actor else { return Ok(()) };
     if d.state
         .token(actor.token)

@@ -23,7 +23,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if said(&["Permission denied"])
         && let Some((path, id)) = of_a_stranger(spec)
     {
-        out.note(&format!("{path} belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with --isolation none"));
+        out.note(&format!(
+            "{path} belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with --isolation none"
+        ));
     }
     if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
         out.note("a task can write neither in /usr nor in a volume that is read-only: show it a folder for results with --volume FOLDER, and name that by its relative path");
@@ -32,7 +34,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         out.note("a task has no network but a loopback of its own: give it one with --network internet (`network` in a job file), or run it with --isolation none");
     }
     if let Some(device) = message.and_then(device) {
-        out.note(&format!("a task has none of this machine's devices, such as {device}: run it with --isolation none"));
+        out.note(&format!(
+            "a task has none of this machine's devices, such as {device}: run it with --isolation none"
+        ));
     }
     if spec.image != ImageRef::Host {
         return;
@@ -43,7 +47,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .or(spec.env.get("CONDA_PREFIX"))
         .filter(|_| said(&[NO_MODULE]))
     {
-        return out.note(&format!("its Python is that of {python}: install the package there; modules of your own come with `project: .`"));
+        return out.note(&format!(
+            "its Python is that of {python}: install the package there; modules of your own come with `project: .`"
+        ));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
         .into_iter()
@@ -161,10 +167,14 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
         return None;
     }
     Some(match activated.filter(|_| message.contains(NO_MODULE)) {
-Some(path) => format!("a task sees no activated environment; {}", shown_to_tasks(&Path::new(path).join("bin/python"))),
-None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
-         `isolation: none` and a command with the full path of the program run it with what is installed here".to_owned(),
-})
+        Some(path) => format!(
+            "a task sees no activated environment; {}",
+            shown_to_tasks(&Path::new(path).join("bin/python"))
+        ),
+        None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
+         `isolation: none` and a command with the full path of the program run it with what is installed here"
+            .to_owned(),
+    })
 }
 
 #[cfg(test)]

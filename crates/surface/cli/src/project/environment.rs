@@ -60,10 +60,14 @@ fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
             );
         }
     }
-    places.iter().find(|prefix| interpreter(prefix).is_some()).cloned().ok_or_else(|| {
-let looked = Vec::from_iter(places.iter().map(|place| place.display().to_string())).join(", ");
-format!("python: there is no bin/python in {looked}, nor has conda an environment {name}; make one with: python3 -m venv .venv")
-})
+    places
+        .iter()
+        .find(|prefix| interpreter(prefix).is_some())
+        .cloned()
+        .ok_or_else(|| {
+            let looked = Vec::from_iter(places.iter().map(|place| place.display().to_string())).join(", ");
+            format!("python: there is no bin/python in {looked}, nor has conda an environment {name}; make one with: python3 -m venv .venv")
+        })
 }
 
 /// The one that `python` means in this shell, if the job has a project or names one of its programs.
@@ -145,12 +149,12 @@ pub(super) fn find(
 ) -> Result<(), String> {
     let (spec, local) = (&submission.spec, &submission.local);
     let python = match local.python.as_deref() {
-Some("none" | "false") => None,
-Some(_) if spec.image != ImageRef::Host => return Err("python: an environment of this machine does not work on another `image`: leave out one of them".to_owned()),
-Some(name) => Some(named(name, directory)?),
-None if spec.image == ImageRef::Host && spec.isolation == IsolationSpec::Sandbox && !spec.env.contains_key("PATH") => active(submission, project),
-None => None,
-};
+        Some("none" | "false") => None,
+        Some(_) if spec.image != ImageRef::Host => return Err("python: an environment of this machine does not work on another `image`: leave out one of them".to_owned()),
+        Some(name) => Some(named(name, directory)?),
+        None if spec.image == ImageRef::Host && spec.isolation == IsolationSpec::Sandbox && !spec.env.contains_key("PATH") => active(submission, project),
+        None => None,
+    };
     let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
     if let Some(prefix) = python.and_then(|prefix| prefix.canonicalize().ok()) {
         folders.extend(installations(&prefix));

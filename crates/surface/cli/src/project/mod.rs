@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use prism_spec::{Manifest, ManifestEntry, Submission, TASK_DIR};
 
+const OWN_PARAMS: &str = "project: each beam gets its point as params.json, in the place of yours: rename that file, or name it in .prismignore if that is what you want";
+
 /// A line for people.
 pub fn note(text: &str) {
     use std::io::Write;
@@ -116,11 +118,15 @@ pub fn read(
         path: path.clone(),
         ..ManifestEntry::default()
     }));
-    add_tree(
-        submission,
-        &root,
-        scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?,
-        TASK_DIR,
-    );
+    let manifest = scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?;
+    if spec.sweep().is_some()
+        && manifest
+            .entries
+            .iter()
+            .any(|entry| entry.path == "params.json")
+    {
+        return Err(OWN_PARAMS.to_owned());
+    }
+    add_tree(submission, &root, manifest, TASK_DIR);
     Ok(())
 }

@@ -178,6 +178,7 @@ pub(super) fn project(
         !LEFT_OUT.iter().any(|name| entry.file_name() == *name)
             && !skipped.iter().any(|path| path == entry.path())
             && !is_environment()
+            && !crate::verb::sweep::report::is_report(entry.path())
     };
     let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
     let mut walker = WalkBuilder::new(root);

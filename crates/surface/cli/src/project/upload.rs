@@ -32,7 +32,11 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
     let facts = &nodes["items"][0]["facts"];
     let is_here = facts["hostname"].as_str() == rustix::system::uname().nodename().to_str().ok()
         && crate::context::answers_here(&server.target().api);
-    (is_here && nodes["items"][1].is_null()).then(|| facts["allow_plain"] == true)
+    if !is_here || !nodes["items"][1].is_null() {
+        return None;
+    }
+    let cluster = server.ask(Ask::new(Op::ClusterGet)).await.ok()?;
+    Some(facts["allow_plain"] == true && cluster["allow_plain"] != false)
 }
 
 /// The body of its request, once the server has all that this names.

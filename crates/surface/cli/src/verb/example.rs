@@ -43,7 +43,10 @@ pub fn run(args: &ExampleArgs, out: &Out) -> Done {
     };
     let example = find(name)?;
     write(example, Path::new("."))?;
-    let next = format!("prismctl run {}/{}", example.name, example.run);
+    let next = match example.prepare {
+        Some(first) => format!("cd {name} && {first} && prismctl run {}", example.run),
+        None => format!("prismctl run {name}/{}", example.run),
+    };
     if out.format == Format::Table {
         out.print(&format!(
             "wrote ./{}: {}\n  next: {next}\n",

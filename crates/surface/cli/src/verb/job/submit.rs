@@ -128,11 +128,11 @@ pub async fn send(
 /// What the server says.
 pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value, Failure> {
     match server.ask(ask.clone().query("fit", !queue)).await {
-// A server of an earlier version.
-Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => server.ask(ask).await,
-Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => Err(e.next("--queue lets it wait for another machine; `prismctl run --local` runs a job without the server")),
-answer => answer,
-}
+        // A server of an earlier version.
+        Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => server.ask(ask).await,
+        Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => Err(e.next("--queue lets it wait for another machine; `prismctl run --local` runs a job without the server")),
+        answer => answer,
+    }
 }
 
 /// Says so at once where no machine that is there now can ever run it.

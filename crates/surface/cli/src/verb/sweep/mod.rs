@@ -3,7 +3,7 @@
 mod beams;
 mod compare;
 mod doubts;
-mod report;
+pub mod report;
 mod seeds;
 mod show;
 

@@ -14,6 +14,17 @@ use crate::verb::job::{self, files};
 const PICTURES_MAX: u64 = 64 << 20;
 const HEAD: &str = include_str!("report_head.html");
 
+/// Whether a file is a report, which is no part of the project that it lies in.
+pub fn is_report(path: &std::path::Path) -> bool {
+    let mut begin = [0; HEAD.len()];
+    path.extension().is_some_and(|ending| ending == "html")
+        && path.is_file()
+        && std::fs::File::open(path)
+            .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut begin))
+            .is_ok()
+        && begin == HEAD.as_bytes()
+}
+
 fn text(raw: &str) -> String {
     raw.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -1,0 +1,48 @@
+//! `image-start`: a command on an image from a registry on loopback, by `prismctl run` and by `docker run`, each with its daemon. Needs root.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use crate::Scale;
+use crate::shell::{Shell, timed};
+use crate::stats::{median, round};
+
+/// Without a bridge, which is quicker and leaves the machine's network alone.
+const DOCKER: &str = "dockerd -H $DOCKER_HOST --data-root ~/docker --exec-root ~/exec --pidfile ~/pid --bridge none --iptables=false --ip-forward=false";
+/// About what a slim image of Python has.
+const FILES: &str = "tar -ch --ignore-failed-read /bin/true $(ldd /bin/true | grep -o '/[^ ]*') /usr/lib/python3.* /usr/share/perl";
+
+pub fn run(scale: Scale) -> Result<Value> {
+    let mut shell = Shell::new()?;
+    let at = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let settings = json!({"version": 0.1, "http": {"addr": at}, "storage": {"filesystem": {"rootdirectory": shell.home().join("registry")}}});
+    std::fs::write(shell.home().join("registry.yml"), settings.to_string())?;
+    shell.daemon(
+        "docker-registry serve registry.yml",
+        &format!("curl -f {at}/v2/"),
+    )?;
+    shell.daemon(DOCKER, "docker info")?;
+    shell.daemon("prismd dev --api 127.0.0.1:0", "prismctl info")?;
+    let image = format!("{at}/bench");
+    shell.time(&format!("{FILES} > files.tar; docker import files.tar {image}; docker push {image}; docker rmi {image}"))?;
+    let mut sides = [shell.command("docker")?, shell.command("prismctl")?];
+    sides[0].args(["run", "--rm", &image, "/bin/true"]);
+    sides[1].args(["run", "--image", &image, "--", "/bin/true"]);
+    let (mut cold, mut warm) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    for _ in 0..scale.pick(5, 1) {
+        for (n, side) in sides.iter_mut().enumerate() {
+            shell.time("sync")?;
+            cold[n].push(timed(side)?);
+            for _ in 0..scale.pick(10, 3) {
+                warm[n].push(timed(side)?);
+            }
+        }
+        shell.time(&format!("docker rmi {image}; prismctl image rm {image}"))?;
+    }
+    let [cold, warm] = [cold, warm].map(|both| both.map(|times| median(times).as_secs_f64() * 1e3));
+    Ok(json!({
+        "image_bytes": shell.home().join("files.tar").metadata()?.len(), "quick": scale.quick,
+        "cold_docker_ms": round(cold[0]), "cold_prism_ms": round(cold[1]), "cold_ratio": round(cold[1] / cold[0]),
+        "warm_docker_ms": round(warm[0]), "warm_prism_ms": round(warm[1]), "warm_speedup": round(warm[0] / warm[1]),
+    }))
+}

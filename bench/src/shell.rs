@@ -1,0 +1,87 @@
+//! Commands as people type them, in a home of their own.
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+pub struct Shell {
+    home: tempfile::TempDir,
+    daemons: Vec<Child>,
+}
+
+impl Shell {
+    pub fn new() -> Result<Self> {
+        Ok(Self {
+            home: tempfile::tempdir()?,
+            daemons: Vec::new(),
+        })
+    }
+
+    pub fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    /// A program that sees only this home, and the Docker engine that is started in it.
+    pub fn command(&self, program: &str) -> Result<Command> {
+        let mut command = Command::new(program);
+        command
+            .env_clear()
+            .env("HOME", self.home())
+            .env(
+                "PATH",
+                format!(
+                    "{}:{}",
+                    crate::servers::programs()?.display(),
+                    prism_spec::TASK_PATH
+                ),
+            )
+            .env(
+                "DOCKER_HOST",
+                format!("unix://{}/docker.sock", self.home().display()),
+            )
+            .current_dir(self.home())
+            .stdin(Stdio::null());
+        Ok(command)
+    }
+
+    /// How long some lines take.
+    pub fn time(&self, lines: &str) -> Result<Duration> {
+        timed(self.command("sh")?.args(["-ec", lines]))
+    }
+
+    /// Starts what runs until this is dropped, and waits for `ready` to succeed.
+    pub fn daemon(&mut self, line: &str, ready: &str) -> Result<()> {
+        self.daemons.push(
+            self.command("sh")?
+                .args(["-c", &format!("exec {line} >> log 2>&1")])
+                .spawn()?,
+        );
+        self.time(&format!("for _ in $(seq 300); do {ready} 2> /dev/null && exit; sleep 0.1; done; cat log >&2; false")).map(drop)
+    }
+}
+
+/// How long a program takes to succeed.
+pub fn timed(command: &mut Command) -> Result<Duration> {
+    let began = Instant::now();
+    let ended = command.output()?;
+    ensure!(
+        ended.status.success(),
+        "{}(scripts/setup-test-host installs what benches need)",
+        String::from_utf8_lossy(&ended.stderr)
+    );
+    Ok(began.elapsed())
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        use rustix::process::{Pid, Signal, kill_process};
+        for daemon in self.daemons.iter_mut().rev() {
+            let _over_already = (
+                kill_process(Pid::from_child(daemon), Signal::TERM),
+                daemon.wait(),
+            );
+        }
+    }
+}

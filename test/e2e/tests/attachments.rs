@@ -1,0 +1,36 @@
+//! Promise: work reaches the hosts and devices that it was given, and no others. Each test is a machine of its own, in namespaces.
+
+#[path = "attachments/devices.rs"]
+mod devices;
+#[path = "attachments/network.rs"]
+mod network;
+
+use prism_e2e::{Place, SHELL_WORDS};
+
+/// A `/dev` as distributions have it, to which stand-ins can be added.
+const MACHINE: &str = r#"ip link set lo up
+mkdir ../dev; mount -t tmpfs -o mode=755 none ../dev
+cp -a /dev/{null,zero,full,random,urandom,tty,ptmx,fd,std*} ../dev; mkdir ../dev/{net,pts}; mkdir -m 1777 ../dev/shm
+mount --bind /dev/pts ../dev/pts; mknod -m 666 ../dev/net/tun c 10 200; mount --move ../dev /dev
+"#;
+
+/// The programs may lie where only root gets.
+const AS_ACCOUNT: &str = r#"mkdir ../bin; cp $(which prismctl prismd) ../bin; chown -R prism-test: ..
+PATH=${PWD%/*}/bin:/usr/bin setpriv --reuid prism-test --regid prism-test --clear-groups "#;
+
+/// Root prepares the machine; the lines are run by root, and on another such machine by an ordinary account.
+fn on_machine(prepare: &str, lines: &str) {
+    for who in ["", AS_ACCOUNT] {
+        let place = Place::new();
+        place.write("world.py", include_str!("attachments/world.py"));
+        place.write(
+            "lines.sh",
+            [SHELL_WORDS, include_str!("projects/words.sh"), lines].concat(),
+        );
+        place.write(
+            "machine.sh",
+            format!("{SHELL_WORDS}{MACHINE}{prepare}\n{who}bash lines.sh"),
+        );
+        place.bash("unshare --net --mount bash machine.sh");
+    }
+}

@@ -1,0 +1,45 @@
+//! GPUs and other devices, on stand-in files that read as zeros.
+
+use crate::on_machine;
+
+const NVIDIA: &str =
+    "for name in nvidia{0,1,ctl,-uvm} ttyUSB0; do mknod -m 666 /dev/$name c 1 5; done";
+const AMD: &str =
+    "mkdir /dev/dri; for name in kfd dri/renderD12{8,9}; do mknod -m 666 /dev/$name c 1 5; done
+mount -t tmpfs none /sys/class; mkdir -p /sys/class/drm/renderD129/device; echo 0x1002 > $_/vendor";
+
+#[test]
+fn a_gpu_is_one_runs_unless_it_is_shared() {
+    on_machine(
+        NVIDIA,
+        r#"server
+box() { sb create --name $1 --cpu 100m --gpu $2 >&2; sb exec $1 -- sh -c 'head -qc1 /dev/nvidia* > /dev/null && echo /dev/nvidia? $CUDA_VISIBLE_DEVICES'; }
+same "$(box a 1)" '/dev/nvidia0 0'
+same "$(box b 0.5)" '/dev/nvidia1 0'
+kill -9 $!; wait; server
+same "$(box c 0.5)" '/dev/nvidia1 0'
+prismctl job submit --name waits --array 3 --gpu 1 -- 'echo /dev/nvidia?'
+same "$(prismctl run -- 'echo /dev/nvidia*')" '/dev/nvidia*'
+prismctl explain waits | grep -i gpu
+sb rm a; prismctl job wait waits
+same "$(prismctl job logs waits --all | uniq)" /dev/nvidia0"#,
+    );
+}
+
+#[test]
+fn those_of_amd_are_found_beside_other_graphics() {
+    on_machine(
+        AMD,
+        r#"same "$(prismctl run --gpu 1 -- 'echo /dev/kfd* /dev/dri/* $ROCR_VISIBLE_DEVICES')" '/dev/kfd /dev/dri/renderD129 0'"#,
+    );
+}
+
+#[test]
+fn an_offered_device_is_there_for_who_names_it() {
+    on_machine(
+        NVIDIA,
+        r#"server --device scope=/dev/ttyUSB0
+same "$(prismctl run --device scope -- 'head -c3 /dev/ttyUSB0 | wc -c')" 3
+ends 1 prismctl run -- test -e /dev/ttyUSB0"#,
+    );
+}

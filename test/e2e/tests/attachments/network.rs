@@ -1,0 +1,58 @@
+//! What a sandbox reaches, beside a web server, a name server that lies and a stand-in for a metadata service.
+
+fn in_world(lines: &str) {
+    crate::on_machine(include_str!("world.sh"), lines);
+}
+
+#[test]
+fn a_sandbox_reaches_what_it_was_allowed_and_nothing_else() {
+    in_world(
+        r#"server --allow-plain
+all='good.test good.test:81 https://good.test twin.test other.test six.test 11.0.0.2 lan.test 10.0.0.2 metadata.test 169.254.169.254
+    [::ffff:a9fe:a9fe] [fd00:ec2::254] node.test loop.test good.test/to/other.test good.test/to/169.254.169.254'
+try="set -f; for url in $(echo $all); do if curl -gfksLm 30 -o /dev/null \$url; then echo \$url; fi; done"
+same "$(sh -c "$try" | xargs)" "$(echo $all)"
+reached() { sb create --name box --network $1 >&2; inside "$try" | xargs; sb rm box >&2; }
+same "$(reached none)" ""
+same "$(reached internet)" 'good.test good.test:81 https://good.test twin.test other.test six.test 11.0.0.2 good.test/to/other.test'
+same "$(reached good.test:80,six.test,metadata.test,lan.test,node.test,loop.test)" 'good.test six.test'
+same "$(reached 10.0.0.0/8:80,lan.test)" 'lan.test 10.0.0.2'"#,
+    );
+}
+
+#[test]
+fn another_name_at_an_allowed_address_is_closed() {
+    in_world(
+        r#": > served; : > resolved
+get() { prismctl run --network good.test -- curl -fksS "$@"; }
+fails twin.test get -H 'Host: twin.test' good.test
+fails twin.test get --connect-to ::good.test: https://twin.test
+fails twin.test get good.test --next -f -H 'Host: twin.test' good.test
+fails leak.test get leak.test
+ends 1 grep -e twin -e leak served resolved
+same "$(prismctl run --network good.test -- 'curl -ks https://good.test/large good.test/large | wc -c')" 60000000"#,
+    );
+}
+
+#[test]
+fn datagrams_go_out_and_a_published_port_leads_in() {
+    in_world(
+        r#"echo 'import socket; s = socket.socket(type=2); s.sendto(b"a", ("11.0.0.2", 7)); print(s.recv(9))' > echo.py
+same "$(prismctl run --time-limit 1m --network 11.0.0.2:7 echo.py)" "b'a'"
+prismctl run --publish 8080 --file echo.py -- python3 -m http.server 8080 &
+soon curl -f 127.0.0.1:8080/echo.py
+ends 7 curl -s 11.0.0.1:8080
+fails 'in use' prismctl run --publish 8080 -- true"#,
+    );
+}
+
+#[test]
+fn a_credential_is_added_for_its_host_and_never_inside() {
+    in_world(
+        r#"echo open-sesame | prismctl secret set key; : > served
+job 'network: internet' 'secrets: [{name: key, host: good.test, env: KEY}]' \
+    'command: curl -fsS https://good.test http://good.test https://twin.test && env | rev' > said
+same "$(xargs < served)" 'good.test Bearer open-sesame good.test None twin.test None'
+ends 1 grep emases said"#,
+    );
+}

@@ -1,0 +1,37 @@
+//! The example, seeds and the report.
+
+use crate::bash;
+
+#[test]
+fn the_example_killed_in_the_middle_ends_with_the_model_of_a_run_by_hand() {
+    bash(
+        r#"prismctl example turbine; cd turbine
+ln -s /opt/prism-test/venv .venv
+[ -e .venv ] || { rm .venv; python3 -m venv .venv; .venv/bin/pip install -q -r requirements.txt; }
+.venv/bin/python simulate.py
+prismctl run sweep.yaml &
+some() { prismctl job get turbine -o json | jq -e '.counts.completed > 1'; }
+soon some || soon some; kill -9 $!; wait
+prismctl run sweep.yaml -o json > ../sweep.json
+same "$(prismctl job ls -o json | jq -c '[.items[].counts.completed]')" '[18]'
+read -r lr depth seed < <(jq -r '.best.params | "\(.lr) \(.depth) \(.seed)"' ../sweep.json)
+PRISM_SEED=$seed OMP_NUM_THREADS=1 .venv/bin/python train.py --lr $lr --depth $depth
+prismctl sweep files turbine --best -d best
+cmp out/curve.png best/out/curve.png; cmp prism-outputs/*/out/model.pkl best/out/model.pkl
+prismctl sweep report turbine ../report.html
+same "$(grep -o data:image/png ../report.html | wc -l)" 18"#,
+    );
+}
+
+#[test]
+fn the_best_point_has_the_best_mean_and_not_the_luckiest_seed() {
+    bash(
+        r#"echo 'case $1$PRISM_SEED in lucky0) v=9;; lucky*) v=0;; *) v=$((3 + PRISM_SEED));; esac; echo $1 > who; echo "{\"v\": $v, \"note\": \"<script>\"}"' > a.sh
+echo '{sweep: s, project: ., command: "sh a.sh {way}", space: {way: [lucky, steady]}, repeat: 3, objective: {maximize: v}, outputs: [who]}' > s.yaml
+prismctl run s.yaml
+same "$(cat prism-outputs/*/who)" steady
+prismctl sweep ls | grep way=steady
+prismctl sweep get s -o csv | tee /dev/stderr | sed -n 2p | grep -E 'steady,.*4(.0)?,1(.0)?,'
+prismctl sweep report s r.html; grep -q '<svg' r.html; ends 1 grep '<script>' r.html"#,
+    );
+}

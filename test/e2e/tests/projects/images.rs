@@ -1,0 +1,59 @@
+//! Images from registries.
+
+use crate::bash;
+
+#[test]
+fn a_usual_name_is_pulled_once_for_this_platform_through_a_mirror() {
+    bash(
+        r#"registry; export PRISM_REGISTRY_MIRROR=http://$at
+same "$(prismctl run --image turbine -- sh -c 'echo $WHICH')" 'turbine True'
+grep /v2/library/turbine/manifests/latest ~/asked; kill $!
+same "$(prismctl run --image turbine:latest -- sh -c 'echo $WHICH')" 'turbine True'"#,
+    );
+}
+
+#[test]
+fn the_login_is_dockers() {
+    bash(
+        r#"registry
+fails 'docker login' prismctl image pull $at/private
+mkdir ~/.docker; echo "{\"auths\": {\"$at\": {\"auth\": \"$(printf me:word | base64)\"}}}" > ~/.docker/config.json
+prismctl run --image $at/private -- sh -c 'test -e /private'"#,
+    );
+}
+
+#[test]
+fn a_registry_that_lies_leaves_no_image() {
+    bash(
+        r#"registry; server
+fails 'another digest' prismctl image pull $at/digest
+fails 'bytes' prismctl image pull $at/size
+fails redirects prismctl image pull $at/circle
+fails escaped prismctl image pull $at/trick
+fails s390x prismctl job submit --image $at/foreign -- sh
+fails 404 prismctl job submit --image $at/absent -- sh
+fails 'another digest' prismctl run --image $at/digest -- sh
+same "$(prismctl image ls | grep $at; find $XDG_DATA_HOME -name escaped -o -path '*/images/*' -name sh)" """#,
+    );
+}
+
+#[test]
+fn a_node_asks_the_others_first() {
+    bash(
+        r#"registry; server; prismctl image pull $at/one; rm ~/asked
+worker far; prismctl node cordon first
+sb create --name box --image $at/one
+same "$(sb exec box -- sh -c 'echo $WHICH')" 'one True'; test ! -e ~/asked"#,
+    );
+}
+
+#[test]
+fn a_full_cache_loses_what_nobody_uses() {
+    bash(
+        r#"registry; server --image-cache 1Mi
+sb create --name box --image $at/one
+prismctl image pull $at/two; prismctl image pull $at/three
+kept() { same "$(prismctl image ls | grep -o '/[a-z]*:' | xargs)" '/one: /three:'; }; soon kept
+fails 'uses it' prismctl image rm $at/one"#,
+    );
+}

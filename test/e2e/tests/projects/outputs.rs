@@ -1,0 +1,49 @@
+//! The files that tasks leave.
+
+use crate::bash;
+
+#[test]
+fn equal_outputs_are_kept_once_and_come_in_ranges_after_a_restart() {
+    bash(
+        r#"server
+job 'array: 3' 'outputs: [out, "*.txt"]' 'command: mkdir out; seq 100000 > out/same; echo {index} > own.txt'
+kill -9 $!; wait; server
+prismctl job files it -d got
+same "$(cat got/*/own.txt | xargs)" '0 1 2'; seq 100000 | cmp - got/2/out/same
+same "$(find $XDG_DATA_HOME -size 588895c -printf '%i\n' | sort -u | wc -l)" 1
+api=$(grep -o 'http://127[0-9.:]*' ~/first.log | tail -1); token=$(prismctl token create reader --role viewer)
+same "$(curl -sf -r 2-5 -H "Authorization: Bearer $token" "$api/api/v1/jobs/it/file?task=1&path=out/same" | xargs)" '2 3'"#,
+    );
+}
+
+#[test]
+fn those_of_a_failure_are_kept_if_asked() {
+    bash(
+        r#"ends 1 job 'outputs: [a]' 'command: echo 1 > a; false'
+fails on_failure prismctl job files it
+ends 1 job 'outputs: {paths: [a], on_failure: true}' 'command: echo 2 > a; false'
+prismctl job files it -d got; same "$(cat got/a)" 2"#,
+    );
+}
+
+#[test]
+fn a_link_out_of_the_sandbox_is_refused() {
+    bash(
+        r#"echo of-the-host > ~/mine
+fails 'outputs: "a" is a link' job 'outputs: [a]' "command: ln -s $HOME/mine a"
+fails 'outputs: "a" is a link' job 'outputs: [a/mine]' "command: ln -s $HOME a"
+fails outputs job 'outputs: [../a]' 'command: ls'
+ends 1 grep -rs of-the-host . $XDG_STATE_HOME/prism/cache"#,
+    );
+}
+
+#[test]
+fn a_bucket_has_them_when_their_node_is_lost() {
+    bash(
+        r#"registry; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b PRISM_BUCKET=http://$at/bucket/team
+server; worker far; prismctl node cordon first
+job 'outputs: [a]' 'command: seq 2000000 > a'
+kill -9 $!
+prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
+    );
+}

@@ -1,0 +1,29 @@
+//! Volumes by name.
+
+use crate::bash;
+
+#[test]
+fn work_goes_where_its_volume_is_offered() {
+    bash(
+        r#"mkdir sets; echo rows > sets/a
+server; worker far --volume datasets=sets:ro
+same "$(job 'array: 6' 'volumes: [{name: datasets, at: data}]' 'command: cat data/a' | uniq -c | xargs)" '6 rows'
+fails Read-only job 'volumes: [{name: datasets}]' 'command: touch datasets/b'
+fails 'lacks the volume other' job 'volumes: [{name: other}]' 'command: ls'
+fails volumes job 'volumes: [{name: datasets/..}]' 'command: ls'
+fails allow-plain job 'volumes: [sets]' 'command: ls'"#,
+    );
+}
+
+#[test]
+fn a_managed_volume_is_kept_or_goes_with_its_owner() {
+    bash(
+        r#"server
+job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' 'command: echo 1 | tee stays/a goes/a'
+prismctl job rm it
+left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
+same "$(job 'volumes: [{name: stays}]' 'command: cat stays/a')" 1
+fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'
+prismctl volume rm stays; left """#,
+    );
+}

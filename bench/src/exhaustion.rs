@@ -88,6 +88,7 @@ fn sandbox() -> SandboxCreate {
             cpu: MilliCpu(1000),
             memory: Bytes::mib(64),
             disk: Bytes::mib(64),
+            gpu: Default::default(),
         }),
         pids: Some(64),
         timeout: Some("0".to_owned()),

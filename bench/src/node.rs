@@ -95,6 +95,7 @@ pub fn plenty() -> Resources {
         cpu: MilliCpu(100_000_000),
         memory: Bytes(1 << 50),
         disk: Bytes(1 << 50),
+        gpu: Default::default(),
     }
 }
 
@@ -105,6 +106,7 @@ pub fn small() -> SandboxCreate {
             cpu: MilliCpu(1000),
             memory: Bytes::mib(16),
             disk: Bytes(0),
+            gpu: Default::default(),
         }),
         pids: Some(64),
         timeout: Some("0".to_owned()),

@@ -83,6 +83,7 @@ fn node(number: u32) -> Result<Registration> {
             cpu: MilliCpu(CPUS * 1000),
             memory: Bytes(64 << 30),
             disk: Bytes(1 << 40),
+            gpu: Default::default(),
         },
         allow_plain: false,
         facts,

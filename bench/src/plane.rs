@@ -64,6 +64,7 @@ impl Plane {
             cpu: MilliCpu(lanes * 1000),
             memory: Bytes(1 << 50),
             disk: Bytes(0),
+            gpu: Default::default(),
         });
         // What else this machine does must not stop the bench.
         (config.pressure_memory, config.pressure_disk) = (1.0, 1.0);

@@ -130,6 +130,7 @@ impl Played {
                 cpu: MilliCpu(8_000),
                 memory: Bytes(16 << 30),
                 disk: Bytes(100 << 30),
+                gpu: Default::default(),
             },
             facts: NodeFacts {
                 isolation: true,

@@ -69,6 +69,7 @@ fn terminal(
         .arg(prismctl.get_program())
         .args(args)
         .env_clear()
+        .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
         .current_dir(place.work());
     for (name, value) in prismctl.get_envs() {
         command.env(name, value.unwrap_or_default());

@@ -60,7 +60,10 @@ impl Net {
             .arg("--")
             .arg(inner.get_program())
             .args(args);
-        command.env_clear().current_dir(place.work());
+        command
+            .env_clear()
+            .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
+            .current_dir(place.work());
         for (name, value) in inner.get_envs() {
             if let Some(value) = value {
                 command.env(name, value);

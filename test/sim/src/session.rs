@@ -160,6 +160,7 @@ impl Server {
             ToControl::Hello(_)
             | ToControl::LogsHeld(_)
             | ToControl::Progress(_)
+            | ToControl::Want(..)
             | ToControl::Sandbox { .. } => return,
         };
         let Some(control) = &mut self.control else {

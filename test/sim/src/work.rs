@@ -69,6 +69,7 @@ pub fn spec(number: u64) -> JobSpec {
             cpu: MilliCpu([250, 500, 1_000][draw(3, 3) as usize]),
             memory: Bytes::mib([64, 256, 700][draw(4, 3) as usize]),
             disk: Bytes(0),
+            gpu: Default::default(),
         },
         pids: 8,
         retries: u32::try_from(draw(5, 3)).unwrap_or(0),
@@ -92,6 +93,8 @@ pub fn spec(number: u64) -> JobSpec {
         aggregate_resources: None,
         budget: None,
         checkpoints: None,
+        attached: Default::default(),
+        project: Default::default(),
     }
 }
 
@@ -102,5 +105,6 @@ pub fn capacity(draw: u64) -> Resources {
         cpu: MilliCpu(cpus * 1_000),
         memory: Bytes::mib(u64::from(cpus) * 1_024),
         disk: Bytes(0),
+        gpu: Default::default(),
     }
 }

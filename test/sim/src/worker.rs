@@ -446,6 +446,7 @@ impl Worker {
             | ToWorker::SandboxStop(_)
             | ToWorker::SandboxHalt(_)
             | ToWorker::SandboxesKept(_)
+            | ToWorker::Given(..)
             | ToWorker::LogOwners(_) => {}
         }
         self.tell(sim);

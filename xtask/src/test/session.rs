@@ -326,6 +326,7 @@ pub fn at_home(command: &mut Command, home: &Path) {
     ] {
         command.env_remove(name);
     }
+    command.env("PRISM_REGISTRIES", "127.0.0.1,localhost");
     command.env("HOME", home).env("TMPDIR", home.join("tmp"));
 }
 

@@ -148,7 +148,7 @@ fn a_beam_gets_its_point_in_four_ways() {
         ("PRISM_PARAM_KIND", "a b"),
         ("PRISM_PARAMS", r#"{"lr":0.25,"kind":"a b"}"#),
     ] {
-        assert_eq!(env.get(name).map(String::as_str), Some(value), "{name}");
+        assert_eq!(env.get(name), Some(&value), "{name}");
     }
     assert_eq!(beam.inline_files[0].path, "params.json");
     assert_eq!(

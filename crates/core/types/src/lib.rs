@@ -42,8 +42,8 @@ pub use net::{IpRange, IpRangeError};
 pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{
-    ExitStatus, KILLED_MEANWHILE, LEFT_RUNNING, NOT_KEPT, OUTLIVED_GRACE, PROCESSES_HIT, RAN_OUT,
-    RunReport, StopCause, exit_text, may_lack_work, signal_text,
+    ExitStatus, KEPT_FROM, KILLED_MEANWHILE, LEFT_RUNNING, NOT_KEPT, OF_OUTPUTS, OUTLIVED_GRACE,
+    PROCESSES_HIT, RAN_OUT, RunReport, StopCause, exit_text, may_lack_work, signal_text,
 };
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};

@@ -143,6 +143,12 @@ pub const OUTLIVED_GRACE: &str =
 /// What the detail of a report says of memory that was lacking for others too, whatever the run's own limit.
 pub const RAN_OUT: &str = "ran out";
 
+/// In a report's detail, before the places that the run's rules did not allow.
+pub const KEPT_FROM: &str = "`network` did not let it reach";
+
+/// In a report's detail, before why files were not kept.
+pub const OF_OUTPUTS: &str = "outputs: ";
+
 /// What the detail of a report says of a kill for memory that is not known to be why the run ended.
 pub const KILLED_MEANWHILE: &str = "the kernel killed a program for memory meanwhile";
 

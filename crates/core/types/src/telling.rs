@@ -285,7 +285,11 @@ pub fn telling(reason: Option<Reason>, message: &str) -> &str {
 pub fn telling_with(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
     let told = match reason {
         Some(Reason::ExitCode | Reason::Signal) => match message.split_once('\n') {
-            Some((limit, said)) if limit.contains(crate::PROCESSES_HIT) => {
+            Some((limit, said))
+                if [crate::PROCESSES_HIT, crate::KEPT_FROM, crate::OF_OUTPUTS]
+                    .iter()
+                    .any(|ours| limit.contains(ours)) =>
+            {
                 format!("{}: {limit}", telling_words(said))
             }
             _ => telling_words(message),

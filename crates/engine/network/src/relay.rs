@@ -88,7 +88,7 @@ fn live(dir: &Path, run: &str) -> Fallible<()> {
     deprecated,
     reason = "unsound only for a type that does not own its descriptor"
 )]
-fn watch(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+fn watch<T: std::os::fd::AsRawFd + Into<OwnedFd>>(fd: T) -> io::Result<AsyncFd<T>> {
     AsyncFd::new(fd)
 }
 

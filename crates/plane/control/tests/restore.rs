@@ -42,6 +42,7 @@ fn job(n: u64, bytes: usize) -> Command {
             cpu: MilliCpu(100),
             memory: Bytes::mib(32),
             disk: Bytes(0),
+            gpu: Default::default(),
         },
         pids: 64,
         retries: 0,
@@ -60,6 +61,8 @@ fn job(n: u64, bytes: usize) -> Command {
         aggregate_resources: None,
         budget: None,
         checkpoints: None,
+        attached: Default::default(),
+        project: Default::default(),
     };
     let blob: Arc<[u8]> = vec![7; bytes].into();
     Command::SubmitJob(Submission {

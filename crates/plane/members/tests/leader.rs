@@ -118,6 +118,7 @@ fn roomy() -> Hello {
         cpu: "100".parse().unwrap(),
         memory: "900Gi".parse().unwrap(),
         disk: "900Gi".parse().unwrap(),
+        gpu: Default::default(),
     };
     roomy.facts.isolation = true;
     roomy

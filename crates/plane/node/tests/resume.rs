@@ -129,6 +129,7 @@ async fn site(runs: u32) -> Site {
         cpu: MilliCpu(runs * 1_000),
         memory: Bytes(1 << 50),
         disk: Bytes(0),
+        gpu: Default::default(),
     });
     // Seldom, as what is counted is what a session begins with; but within the lease, which a slow machine outlasts.
     config.heartbeat = Millis(5_000);

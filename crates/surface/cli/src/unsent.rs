@@ -115,6 +115,10 @@ impl Origin {
                 self.volume(&path)
             ));
         }
+        Some(self.how_to_send(spec, beside, name, path))
+    }
+
+    fn how_to_send(&self, spec: &JobSpec, beside: &str, name: &Wanted, path: String) -> String {
         // From the working directory of the task it would be found under another name only.
         let (go_to, path) = match beside.is_empty() || name.is_module {
             true => (self.folder.clone(), path),
@@ -147,9 +151,7 @@ impl Origin {
         let for_all = of_list.map_or(String::new(), |folder| {
             format!("; for all items, all of {folder}")
         });
-        Some(format!(
-            "{path} is here but was not sent: {way}{for_all}{to_write}"
-        ))
+        format!("{path} is here but was not sent: {way}{for_all}{to_write}")
     }
 
     /// How a folder is shown to tasks itself.

@@ -14,7 +14,7 @@ some() { prismctl job get turbine -o json | jq -e '.counts.completed > 1'; }
 soon some || soon some; kill -9 $!; wait
 prismctl run sweep.yaml -o json > ../sweep.json
 same "$(prismctl job ls -o json | jq -c '[.items[].counts.completed]')" '[18]'
-read -r lr depth seed < <(jq -r '.best.params | "\(.lr) \(.depth) \(.seed)"' ../sweep.json)
+read -r lr depth seed < <(jq -r '.best.point | "\(.lr) \(.depth) \(.seed)"' ../sweep.json)
 PRISM_SEED=$seed OMP_NUM_THREADS=1 .venv/bin/python train.py --lr $lr --depth $depth
 prismctl sweep files turbine --best -d best
 cmp out/curve.png best/out/curve.png; cmp prism-outputs/*/out/model.pkl best/out/model.pkl

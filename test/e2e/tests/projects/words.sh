@@ -1,6 +1,6 @@
 # A server, and workers for it; `$!` is the last one.
 server() {
-    prismd --bootstrap --name=first --data-dir="$XDG_DATA_HOME/first" --api=127.0.0.1:0 --serf=127.0.0.1:0 "$@" 2>> ~/first.log &
+    prismd --bootstrap --name=first --data-dir="$XDG_DATA_HOME/first" --api=127.0.0.1:0 --serf=127.0.0.1:0 "$@" &>> ~/first.log &
     soon healthy first
 }
 worker() {

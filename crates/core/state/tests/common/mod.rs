@@ -238,6 +238,7 @@ pub fn cores(millis: u32, mib: u64) -> Resources {
         cpu: MilliCpu(millis),
         memory: Bytes::mib(mib),
         disk: Bytes(0),
+        gpu: Default::default(),
     }
 }
 
@@ -284,6 +285,8 @@ pub fn spec(work: Work) -> JobSpec {
         aggregate_resources: None,
         budget: None,
         checkpoints: None,
+        attached: Default::default(),
+        project: Default::default(),
     }
 }
 
@@ -327,6 +330,7 @@ pub fn sweep(beams: i64, halving: bool, aggregate: bool) -> JobSpec {
             command: vec!["sum".into()],
             files: Vec::new(),
         }),
+        repeat: Default::default(),
     }))
 }
 
@@ -350,6 +354,7 @@ pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
         env: BTreeMap::new(),
         timeout: Some(Millis(60_000)),
         labels: Labels::new(),
+        attached: Default::default(),
     }
 }
 

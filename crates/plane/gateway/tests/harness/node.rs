@@ -57,6 +57,7 @@ fn hello() -> Hello {
             cpu: "8".parse().unwrap(),
             memory: "16Gi".parse().unwrap(),
             disk: "100Gi".parse().unwrap(),
+            gpu: Default::default(),
         },
         facts: NodeFacts {
             isolation: true,

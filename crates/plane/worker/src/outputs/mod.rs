@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use prism_content::{entries, private_dir, replace};
 use prism_spec::{JobSpec, Manifest, Outputs, Piece, limits};
-use prism_types::{ExitStatus, JobId, Name, Reason, RunReport, TaskRef};
+use prism_types::{ExitStatus, JobId, Name, OF_OUTPUTS, Reason, RunReport, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
@@ -70,13 +70,13 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
     if !manifest.missing.is_empty() && report.failure().is_none() {
         add(
             &mut report.detail,
-            &format!("outputs: it wrote no {}", manifest.missing.join(", ")),
+            &format!("{OF_OUTPUTS}it wrote no {}", manifest.missing.join(", ")),
         );
     }
     if !manifest.refused.is_empty() {
         add(
             &mut report.detail,
-            &format!("outputs: {}", manifest.refused.join("; ")),
+            &format!("{OF_OUTPUTS}{}", manifest.refused.join("; ")),
         );
         if report.exit == ExitStatus::Code(0) {
             report.exit = ExitStatus::Code(1);
@@ -86,7 +86,7 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         add(
             &mut report.detail,
             &format!(
-                "outputs: they were not in the bucket when it ended, and its node keeps trying: {e}"
+                "{OF_OUTPUTS}they were not in the bucket when it ended, and its node keeps trying: {e}"
             ),
         );
     }

@@ -130,6 +130,16 @@ pub(super) fn collect(
             }
         }
     }
+    manifest.refused.truncate(REFUSALS_TOLD);
+    with_entries(manifest, found, keep)
+}
+
+/// Keeps each file, given by its name and where it really is.
+fn with_entries(
+    mut manifest: Manifest,
+    mut found: Vec<(String, PathBuf, fs::Metadata)>,
+    keep: Keep<'_>,
+) -> io::Result<Manifest> {
     found.sort_by(|a, b| a.0.cmp(&b.0));
     for (path, real, meta) in found {
         let (sha256, size) = keep(&real)?;
@@ -147,6 +157,5 @@ pub(super) fn collect(
             link: None,
         });
     }
-    manifest.refused.truncate(REFUSALS_TOLD);
     Ok(manifest)
 }

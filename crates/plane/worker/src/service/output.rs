@@ -149,13 +149,11 @@ impl Service {
             }
             let keep = self.shared.config.log_bytes;
             let followers = (wait.is_some() && over.is_none()).then(|| self.followers.clone());
-            let (shared, job) = (
-                self.shared.clone(),
-                match (of, over) {
-                    (LogOf::Task(task), None) => Some(task.job),
-                    _ => None,
-                },
-            );
+            let shared = self.shared.clone();
+            let job = match (of, over) {
+                (LogOf::Task(task), None) => Some(task.job),
+                _ => None,
+            };
             let read = move || {
                 let redactor = job
                     .map(|job| Redactor::of(&shared.config, job))

@@ -451,7 +451,7 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
     {
         outcome::add(
             &mut report.detail,
-            &format!("`network` did not let it reach {places}"),
+            &format!("{} {places}", prism_types::KEPT_FROM),
         );
     }
     let mut written = spec

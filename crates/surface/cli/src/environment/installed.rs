@@ -55,8 +55,22 @@ pub fn shown_to_tasks(program: &Path) -> String {
         );
     }
     let volumes = volumes.join(" ");
+    let top = program.ancestors().nth(2).filter(|top| {
+        program.starts_with(top.join("bin")) && volumes.contains(&format!("{}:ro", top.display()))
+    });
+    let field = top.map_or(String::new(), |top| {
+        let name = if top.join("bin/python").exists() {
+            "python"
+        } else {
+            "environments"
+        };
+        format!(
+            "; `{name}: {}` in a job file brings it to any node",
+            top.display()
+        )
+    });
     format!(
-        "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain"
+        "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain{field}"
     )
 }
 

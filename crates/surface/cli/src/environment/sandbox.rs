@@ -35,7 +35,7 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     }
     if let Some(device) = message.and_then(device) {
         out.note(&format!(
-            "a task has none of this machine's devices, such as {device}: run it with --isolation none"
+            "a task has none of this machine's devices, such as {device}: run it with --isolation none, or give it one with --gpu 1 or --device"
         ));
     }
     if spec.image != ImageRef::Host {
@@ -56,7 +56,10 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .filter_map(|name| std::env::var(name).ok())
         .find(|path| !path.is_empty());
     let of_shown = message.and_then(|message| hint_of_shown(spec, message));
-    if let Some(hint) = of_shown.or_else(|| hint(message?, activated.as_deref())) {
+    if let Some(hint) = of_shown
+        .or_else(|| hint(message?, activated.as_deref()))
+        .or_else(|| looked_for(spec, message?))
+    {
         out.note(&hint);
     }
 }
@@ -91,6 +94,18 @@ fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
             ),
         },
     )
+}
+
+/// Of a program that this shell does not have either.
+fn looked_for(spec: &JobSpec, message: &str) -> Option<String> {
+    let name = not_found(message).filter(|name| !name.contains(['/', ' ']))?;
+    let path = spec
+        .env
+        .get("PATH")
+        .map_or(prism_spec::TASK_PATH, String::as_str);
+    Some(format!(
+        "{name} was looked for in {path}; install it there, or bring it with `python: ENVIRONMENT`, `environments: [FOLDER]` or an `image`"
+    ))
 }
 
 /// A volume of root's job whose owner no sandbox knows, and that owner.
@@ -172,7 +187,8 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
             shown_to_tasks(&Path::new(path).join("bin/python"))
         ),
         None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
-         `isolation: none` and a command with the full path of the program run it with what is installed here"
+         `isolation: none` and a command with the full path of the program run it with what is installed here; \
+             `python: .venv` (--python) brings an environment, and `environments: [FOLDER]` other tools"
             .to_owned(),
     })
 }

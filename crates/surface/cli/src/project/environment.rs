@@ -204,6 +204,12 @@ pub(super) fn find(
         .iter()
         .map(|folder| folder.display().to_string())
         .collect();
+    prepend(submission, lists);
+    Ok(())
+}
+
+/// Puts folders at the front of search paths.
+fn prepend(submission: &mut Submission, lists: Vec<(&str, PathBuf)>) {
     for (name, first) in lists.into_iter().rev() {
         let rest = submission
             .spec
@@ -220,7 +226,6 @@ pub(super) fn find(
             ),
         );
     }
-    Ok(())
 }
 
 /// The search paths in which a folder belongs, by what it holds.

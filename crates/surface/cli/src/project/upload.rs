@@ -69,6 +69,23 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
     Ok(submission.to_wire())
 }
 
+async fn missing(
+    server: &Server,
+    namespace: &str,
+    digests: &[String],
+) -> Result<Vec<MissingContent>, Failure> {
+    let mut all = Vec::new();
+    for some in digests.chunks(ASKED) {
+        let ask = Ask::new(Op::ContentMissing)
+            .query("namespace", namespace)
+            .json(&ContentsOffer {
+                sha256: some.to_vec(),
+            });
+        all.extend(typed::<Page<MissingContent>>(&server.ask(ask).await?)?.items);
+    }
+    Ok(all)
+}
+
 async fn send(
     server: &Server,
     namespace: &str,
@@ -77,30 +94,18 @@ async fn send(
 ) -> Result<(), Failure> {
     let (listing, own) = (manifest.to_bytes(), manifest.tree_at("").sha256);
     let files: BTreeMap<_, _> = manifest.files().collect();
-    let (all, mut missing) = (
-        Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own])),
-        Vec::new(),
+    let all = Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own]));
+    let size = |sha256: &str| {
+        files
+            .get(sha256)
+            .map_or(listing.len() as u64, |file| file.size)
+    };
+    let missing = missing(server, namespace, &all).await?;
+    let missing = Vec::from_iter(
+        missing
+            .iter()
+            .map(|it| Piece::rest(&it.sha256, size(&it.sha256), it.offset)),
     );
-    for some in all.chunks(ASKED) {
-        let answer = server
-            .ask(
-                Ask::new(Op::ContentMissing)
-                    .query("namespace", namespace)
-                    .json(&ContentsOffer {
-                        sha256: some.to_vec(),
-                    }),
-            )
-            .await?;
-        for MissingContent { sha256, offset } in typed::<Page<MissingContent>>(&answer)?.items {
-            missing.push(Piece::rest(
-                &sha256,
-                files
-                    .get(&*sha256)
-                    .map_or(listing.len() as u64, |file| file.size),
-                offset,
-            ));
-        }
-    }
     let (mut done, total, mut progress) = (
         0,
         missing.iter().map(|piece| piece.length).sum(),

@@ -93,7 +93,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
                 }
             };
             return out
-                .print(&crate::listing::rendered(out, &list, &table)?)
+                .print(&crate::listing::rendered(out, &list, table)?)
                 .map(|()| Exit::Ok);
         }
     };

@@ -129,6 +129,19 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
             )
             .map(|()| exit);
     };
+    fetch_all(server, (&job, task), &files, dir, out)
+        .await
+        .map(|()| exit)
+}
+
+async fn fetch_all(
+    server: &Server,
+    (job, task): (&JobView, Option<u32>),
+    files: &[(u32, &OutputFile)],
+    dir: &Path,
+    out: &Out,
+) -> Result<(), Failure> {
+    let id = job.id.to_string();
     if let Some(new) = dir
         .ancestors()
         .filter(|dir| *dir != Path::new("") && !dir.exists())
@@ -143,9 +156,9 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         files.iter().map(|(_, file)| file.size).sum(),
         Progress::new(),
     );
-    for (of, file) in &files {
+    for (of, file) in files {
         let top = if task.is_some() || job.counts.total == 1 {
-            dir.clone()
+            dir.to_owned()
         } else {
             dir.join(of.to_string())
         };
@@ -162,7 +175,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         human::size(total),
         dir.display()
     ));
-    Ok(exit)
+    Ok(())
 }
 
 fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {

@@ -388,12 +388,11 @@ async fn here(
     }
     // Asked once more, it does not wait for the node to end in order: the data is safe without.
     let ended = interruptible(async {
-        match &worked {
-            Ok(Some(_)) => offer.close().await,
-            _ => {
-                drop(offer);
-                look::keep(home, &server).await;
-            }
+        if let Ok(Some(_)) = &worked {
+            offer.close().await;
+        } else {
+            drop(offer);
+            look::keep(home, &server).await;
         }
         node.stop().await;
         Ok(())

@@ -191,6 +191,7 @@ mod tests {
             cpu: prism_types::MilliCpu(2_000),
             memory: Bytes::mib(1_000),
             disk: Bytes::mib(1_000),
+            gpu: Default::default(),
         }
     }
 

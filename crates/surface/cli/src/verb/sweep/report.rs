@@ -68,6 +68,15 @@ fn spread(values: Vec<f64>) -> Vec<f64> {
         .collect()
 }
 
+/// Numbers as they are, and other values by the order of their texts.
+fn along_axis(values: &[&serde_json::Value]) -> Vec<f64> {
+    let texts = Vec::from_iter(values.iter().map(ToString::to_string));
+    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(&texts));
+    let rank = |text| names.partition_point(|name| *name < text) as f64;
+    let numbers: Option<_> = values.iter().map(|value| value.as_f64()).collect();
+    numbers.unwrap_or_else(|| texts.iter().map(rank).collect())
+}
+
 /// The objective over one parameter, a dot for each beam.
 fn plot(sweep: &SweepView, parameter: &str, metric: &str) -> String {
     let done = sweep
@@ -83,24 +92,17 @@ fn plot(sweep: &SweepView, parameter: &str, metric: &str) -> String {
             ))
         })
         .collect();
-    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(
-        dots.iter().map(|dot| dot.1.to_string()),
-    ));
-    let numbers: Option<Vec<f64>> = dots.iter().map(|dot| dot.1.as_f64()).collect();
-    let xs = numbers.unwrap_or_else(|| {
-        dots.iter()
-            .map(|dot| names.partition_point(|name| *name < dot.1.to_string()) as f64)
-            .collect()
-    });
+    let xs = along_axis(&Vec::from_iter(dots.iter().map(|dot| dot.1)));
     let least = xs.iter().copied().fold(f64::MAX, f64::min);
     let is_log = least > 0.0 && xs.iter().any(|x| x / least >= 20.0);
-    let places = spread(
+    let xs = spread(
         xs.iter()
             .map(|x| if is_log { x.ln() } else { *x })
             .collect(),
-    )
-    .into_iter()
-    .zip(spread(dots.iter().map(|dot| dot.2).collect()));
+    );
+    let places = xs
+        .into_iter()
+        .zip(spread(dots.iter().map(|dot| dot.2).collect()));
     let (mut marks, mut labelled) = (String::new(), [Vec::new(), Vec::new()]);
     for ((index, at, value), (x, y)) in dots.iter().zip(places) {
         let (x, y, at, value) = (

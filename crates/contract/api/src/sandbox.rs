@@ -72,6 +72,9 @@ wire! {
         /// When those files are removed, unless they stay until it is deleted.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub kept_until: Option<TimeMs>,
+        /// Its `network`, `publish`, `secrets`, `volumes` and `devices`, where it has any.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub attached: Option<serde_json::Value>,
     }
 
     /// A new lease of life for a sandbox, counted from now.

@@ -64,7 +64,8 @@ pub use pieces::{BATCH_BYTES, BATCH_PIECES, Piece};
 pub use placeholder::names as placeholders;
 pub use points::Point;
 pub use project::{
-    Local, Manifest, ManifestEntry, Outputs, Project, TreeSpec, is_beneath, is_digest,
+    Local, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec, is_beneath,
+    is_digest,
 };
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};

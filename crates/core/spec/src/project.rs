@@ -10,6 +10,9 @@ use crate::contents::digest;
 use crate::error::quoted;
 use crate::limits;
 
+/// The variable with a digest of what is installed in a job's environments, which may be shown in place.
+pub const PACKAGES_VARIABLE: &str = "INSTALLED_PACKAGES_SHA256";
+
 /// What a job has of that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

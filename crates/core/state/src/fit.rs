@@ -85,7 +85,11 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
 pub fn has_image(images: &BTreeSet<String>, name: &str) -> bool {
     let short = name.strip_prefix("docker.io/").unwrap_or(name);
     let short = short.strip_prefix("library/").unwrap_or(short);
-    images.contains(name) || images.contains(short) || images.contains(&format!("{short}:latest"))
+    let by_digest = |at| images.iter().any(|own| own.ends_with(&name[at..]));
+    name.find('@').is_some_and(by_digest)
+        || images.contains(name)
+        || images.contains(short)
+        || images.contains(&format!("{short}:latest"))
 }
 
 #[cfg(test)]

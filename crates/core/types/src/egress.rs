@@ -90,7 +90,11 @@ fn destination(host: &str) -> Result<Destination, String> {
     };
     match host.as_str() {
         "internet" | "*" | "0.0.0.0/0" | "::/0" => Ok(Destination::Internet),
-        "localhost" | HOST_NAME => range("127.0.0.1"),
+        name if HOST_NAMES.contains(&name) => range("127.0.0.1"),
+        "localhost" => Err(format!(
+            "localhost is the sandbox itself: list and call its node as {}",
+            HOST_NAMES[0]
+        )),
         "none" | "host" | "bridge" | "all" | "true" | "false" => Err(format!(
             "{host} is no host: expected none alone, internet, or names and ranges; `isolation: none` has the machine's own network"
         )),
@@ -116,7 +120,7 @@ fn destination(host: &str) -> Result<Destination, String> {
 }
 
 /// What a run calls the loopback of its host.
-pub const HOST_NAME: &str = "host.prism.internal";
+pub const HOST_NAMES: [&str; 2] = ["host.prism.internal", "host.docker.internal"];
 
 impl FromStr for EgressRule {
     type Err = String;

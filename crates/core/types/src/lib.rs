@@ -26,7 +26,7 @@ mod states;
 mod telling;
 mod time;
 
-pub use egress::{Destination, EgressRule, HOST_NAME, PublishedPort, is_private};
+pub use egress::{Destination, EgressRule, HOST_NAMES, PublishedPort, is_private};
 pub use env::Env;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};

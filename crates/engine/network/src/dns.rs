@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use prism_types::HOST_NAME;
+use prism_types::HOST_NAMES;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
@@ -25,7 +25,7 @@ pub(crate) async fn answer(policy: &Policy, query: &[u8]) -> Option<Vec<u8>> {
         && name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
-    let found = if name == HOST_NAME {
+    let found = if HOST_NAMES.contains(&&*name) {
         Ok(vec![V4.host])
     } else if !is_plain || !policy.may_look_up(&name) {
         policy.note_refused(name.clone());

@@ -1,11 +1,14 @@
 //! HTTP/1 between a run and one server: each request is checked for its host, and gets that host's credentials.
 
-use std::pin::pin;
+use std::error::Error;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
-use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderName, UPGRADE};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{CONTENT_LENGTH, HOST, HeaderName, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::uri::Authority;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode};
@@ -90,7 +93,15 @@ pub(crate) async fn carry(
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             upgraded.set(Some((asked, hyper::upgrade::on(&mut response))));
         }
-        Ok(response.map(Either::Right))
+        let ends_by_closing = ![CONTENT_LENGTH, TRANSFER_ENCODING]
+            .iter()
+            .any(|name| response.headers().contains_key(name));
+        Ok(response.map(|body| {
+            Either::Right(Answer {
+                body,
+                ends_by_closing,
+            })
+        }))
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder
@@ -120,4 +131,39 @@ pub(crate) async fn carry(
         .await?;
     }
     Ok(())
+}
+
+/// A server's. Many close without TLS's own end, which clients take as that of a body without a length.
+struct Answer {
+    body: Incoming,
+    ends_by_closing: bool,
+}
+
+impl Body for Answer {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let is_closed = |e: &hyper::Error| {
+            e.source()
+                .and_then(|cause| cause.downcast_ref())
+                .map(io::Error::kind)
+                == Some(io::ErrorKind::UnexpectedEof)
+        };
+        match Pin::new(&mut self.body).poll_frame(context) {
+            Poll::Ready(Some(Err(e))) if self.ends_by_closing && is_closed(&e) => Poll::Ready(None),
+            other => other,
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
 }

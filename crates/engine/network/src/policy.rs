@@ -156,6 +156,10 @@ impl Policy {
 
     pub(crate) fn note_refused(&self, what: String) {
         let mut refused = self.refused.borrow_mut();
+        // They were told, with the end of a command.
+        if !self.refusals_file.exists() {
+            refused.clear();
+        }
         if refused.len() < REFUSALS_TOLD
             && refused.insert(what.chars().filter(|c| !c.is_control()).take(160).collect())
         {

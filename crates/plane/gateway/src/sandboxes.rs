@@ -20,6 +20,8 @@ use crate::{answer, jobs, submit};
 fn view(state: &State, record: &SandboxRecord) -> SandboxView {
     let spec = &record.spec;
     SandboxView {
+        attached: (!prism_types::is_default(&spec.attached.0))
+            .then(|| serde_json::json!(spec.attached.0)),
         id: record.id,
         name: spec.name.as_ref().map(ToString::to_string),
         namespace: spec.namespace.to_string(),

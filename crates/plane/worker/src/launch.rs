@@ -195,8 +195,12 @@ fn add_defaults(
 ) {
     for (name, value) in &image_env {
         // Of these a task has Prism's only where its image says nothing.
-        let is_usual = [("PATH", prism_spec::TASK_PATH), ("LANG", "C.UTF-8")]
-            .contains(&(name, env.get(name).unwrap_or_default()));
+        let is_usual = [
+            ("PATH", prism_spec::TASK_PATH),
+            ("HOME", prism_spec::TASK_DIR),
+            ("LANG", "C.UTF-8"),
+        ]
+        .contains(&(name, env.get(name).unwrap_or_default()));
         match is_usual && !spec.env.contains_key(name) {
             true => env.set(name, value),
             false => env.set_default(name, value),

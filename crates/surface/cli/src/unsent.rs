@@ -111,7 +111,7 @@ impl Origin {
         }
         if spec.has_project() {
             return Some(format!(
-                "{path} is here; a project is without what .gitignore and .prismignore name, and its `outputs` begin empty: name it in `files`, or {}",
+                "{path} is here; a project is without what .gitignore and .prismignore name and folders of fetched files, and its `outputs` begin empty: name it in `files`, or {}",
                 self.volume(&path)
             ));
         }

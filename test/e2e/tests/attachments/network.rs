@@ -51,7 +51,7 @@ fn a_credential_is_added_for_its_host_and_never_inside() {
     in_world(
         r#"echo open-sesame | prismctl secret set key; : > served
 job 'network: internet' 'secrets: [{name: key, host: good.test, env: KEY}]' \
-    'command: curl -fsS https://good.test http://good.test https://twin.test && env | rev' > said
+    'command: env -i curl -fsS https://good.test/unsized http://good.test https://twin.test && env | rev' > said
 same "$(xargs < served)" 'good.test Bearer open-sesame good.test None twin.test None'
 ends 1 grep emases said"#,
     );

@@ -16,7 +16,7 @@ class Web(BaseHTTPRequestHandler):
         body = b"x" * 30_000_000 if self.path == "/large" else b"hello"
         self.send_response(302 if self.path.startswith("/to/") else 200)
         self.send_header("Location", "http://" + self.path[4:])
-        self.send_header("Content-Length", len(body))
+        self.send_header(*(("Connection", "close") if self.path == "/unsized" else ("Content-Length", len(body))))
         self.end_headers()
         self.wfile.write(body)
 

@@ -30,6 +30,7 @@ fn the_best_point_has_the_best_mean_and_not_the_luckiest_seed() {
 echo '{sweep: s, project: ., command: "sh a.sh {way}", space: {way: [lucky, steady]}, repeat: 3, objective: {maximize: v}, outputs: [who]}' > s.yaml
 prismctl run s.yaml
 same "$(cat prism-outputs/*/who)" steady
+prismctl sweep compare s s | grep -F '4 +/-1'
 prismctl sweep ls | grep way=steady
 prismctl sweep get s -o csv | tee /dev/stderr | sed -n 2p | grep -E 'steady,.*4(.0)?,1(.0)?,'
 prismctl sweep report s r.html; grep -q '<svg' r.html; ends 1 grep '<script>' r.html"#,

@@ -75,3 +75,25 @@ same "$(prismctl job ls -o json | jq '.items | length')" 0
 prismctl job submit --queue --memory 900Ti -- true"#,
     );
 }
+
+#[test]
+fn an_editable_package_is_sent_without_what_is_ignored_and_a_change_makes_another_run() {
+    bash(
+        r#"/usr/bin/python3 -m venv --without-pip ~/env; site=$(echo ~/env/lib/*/site-packages)
+mkdir -p ~/'my lib'/{flat,data} ~/other/src; touch ~/'my lib'/{setup.py,.env,data/rows} ~/other/src/__init__.py
+echo ~/'my lib' > $site/flat.pth; echo "MAPPING = {'renamed': '$HOME/other/src'}" > $site/__editable___a_finder.py
+echo '{job: it, python: ~/env, array: 2, command: "python -c \"import flat, renamed; print(flat.n // (flat.n - {index}))\" && ls -A /editable/0"}' > it.yaml
+server; echo n = 1 > ~/'my lib'/flat/__init__.py; ends 3 prismctl run it.yaml
+echo n = 2 > ~/'my lib'/flat/__init__.py; prismctl run it.yaml
+same "$(prismctl job logs it --task 1 | xargs)" '2 flat setup.py'"#,
+    );
+}
+
+#[test]
+fn an_environment_behind_a_link_has_its_scripts() {
+    bash(
+        r#"mkdir ~/disk; ln -s disk ~/scratch; /usr/bin/python3 -m venv --without-pip ~/scratch/env; ln -s ~/disk/env .venv; echo .venv > .gitignore
+printf '#!%s\nprint(7)\n' ~/scratch/env/bin/python > .venv/bin/tool; chmod +x .venv/bin/tool
+same "$(prismctl run --project . -- .venv/bin/tool)" 7"#,
+    );
+}

@@ -57,3 +57,13 @@ kept() { same "$(prismctl image ls | grep -o '/[a-z]*:' | xargs)" '/one: /three:
 fails 'uses it' prismctl image rm $at/one"#,
     );
 }
+
+#[test]
+fn a_snapshot_keeps_its_image_and_a_refused_removal_the_tag() {
+    bash(
+        r#"server --image-cache 1Mi; registry
+sb create --name box --image $at/one; sb snapshot box --name saved; sb rm box
+prismctl image pull $at/two; fails 'snapshot uses it' prismctl image rm $at/one; kill $!
+sb create --snapshot saved; prismctl run --image $at/one -- sh -c :"#,
+    );
+}

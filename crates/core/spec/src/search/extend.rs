@@ -109,6 +109,10 @@ impl JobSpec {
             ),
             ("script or command", old.runners == new.runners),
             ("files", are_same(&self.files, &file.files)),
+            (
+                "installed packages",
+                self.env.get(crate::PACKAGES_VARIABLE) == file.env.get(crate::PACKAGES_VARIABLE),
+            ),
             ("env", self.env == file.env),
             ("task", self.task == file.task),
             ("image", self.image.is_written_as(&file.image)),

@@ -121,14 +121,28 @@ impl ImageCache {
             .collect()
     }
 
-    /// The digests that a name means here; from now on the registry is asked about it again.
-    pub fn untag(&self, image: &Reference) -> Vec<String> {
-        let tag = self.tag(image).ok().filter(|_| image.digest.is_none());
-        let tagged = tag
-            .as_ref()
-            .and_then(|tag| fs::read_to_string(tag).ok())
-            .or(image.digest.clone());
-        let _none_there = tag.map(fs::remove_file);
+    /// From now on the registry is asked about a name again.
+    pub fn untag(&self, image: &Reference) {
+        let _none_there = self
+            .tag(image)
+            .ok()
+            .filter(|_| image.digest.is_none())
+            .map(fs::remove_file);
+    }
+
+    /// Whether something runs on one.
+    pub fn is_held(&self, digest: &str) -> bool {
+        self.scope
+            .at("pulled", digest)
+            .is_ok_and(|dir| unused_for(&dir.join("name")).is_none())
+    }
+
+    /// The digests that a name means here, or has meant.
+    pub fn digests(&self, image: &Reference) -> Vec<String> {
+        let tagged = image
+            .digest
+            .clone()
+            .or_else(|| fs::read_to_string(self.tag(image).ok()?).ok());
         let is_meant = |(name, digest): &(String, String)| {
             Some(digest) == tagged.as_ref() || image.digest.is_none() && *name == image.name()
         };
@@ -161,8 +175,13 @@ impl ImageCache {
         fs::remove_dir_all(dir)
     }
 
-    /// Removes those that were not used for longest, but not `newest`, until the blobs of the rest take at most so many bytes.
-    pub fn trim(&self, most: u64, newest: &str, remove_unpacked: &dyn Fn(&str) -> io::Result<()>) {
+    /// Removes those that were not used for longest, but none of `kept`, until the blobs of the rest take at most so many bytes.
+    pub fn trim(
+        &self,
+        most: u64,
+        kept: &[String],
+        remove_unpacked: &dyn Fn(&str) -> io::Result<()>,
+    ) {
         let pulled = self.scope.0.join("pulled");
         let taken = || {
             let blobs = entries(&pulled).flat_map(|(_, dir)| entries(&dir.join("blobs/sha256")));
@@ -172,7 +191,7 @@ impl ImageCache {
                 .map(|meta| meta.len())
                 .sum::<u64>()
         };
-        let others = entries(&pulled).filter(|(digest, _)| digest != newest);
+        let others = entries(&pulled).filter(|(digest, _)| !kept.contains(digest));
         let mut unused: Vec<_> = others
             .filter_map(|(digest, dir)| Some((unused_for(&dir.join("name"))?, digest)))
             .collect();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
@@ -245,8 +245,14 @@ fn make(target: &Path, is_file: bool) -> io::Result<()> {
     let found = match fs::symlink_metadata(target) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             return match is_file {
-                true => fs::write(target, ""),
-                false => fs::create_dir(target),
+                true => fs::File::options()
+                    .write(true)
+                    .create(true)
+                    .truncate(false)
+                    .mode(0o644)
+                    .open(target)
+                    .map(drop),
+                false => fs::DirBuilder::new().mode(0o755).create(target),
             };
         }
         found => found?,

@@ -20,10 +20,22 @@ struct Record {
     #[serde(flatten)]
     info: SnapshotInfo,
     origin: Option<SnapshotOrigin>,
+    /// Whether its image is of a registry; the control plane knows such a one by its digest.
+    #[serde(default)]
+    is_pulled: bool,
 }
 
 impl From<Record> for Snapshot {
-    fn from(Record { info, origin }: Record) -> Self {
+    fn from(
+        Record {
+            info,
+            origin,
+            is_pulled,
+        }: Record,
+    ) -> Self {
+        if is_pulled {
+            return Self { info, origin };
+        }
         let origin = origin.map(|origin| SnapshotOrigin {
             image: crate::sandboxes::image::unpinned(&origin.image),
             ..origin
@@ -78,12 +90,17 @@ pub(super) fn take(
         files: saved.entries,
         created: now(),
     };
+    let is_pulled = crate::staging::images::is_pulled(shared, &spec.image);
     let origin = Some(SnapshotOrigin {
         name,
         namespace: spec.namespace,
         image: spec.image,
     });
-    let record = Record { info, origin };
+    let record = Record {
+        info,
+        origin,
+        is_pulled,
+    };
     keep_record(&archive, &record)
         .map_err(|e| disk_error("keep the record of the snapshot", &e))?;
     Ok(record.into())

@@ -407,9 +407,15 @@ impl Reports {
     }
 
     /// An exec is over: its record goes to disk, then the runtime may forget it.
-    pub(super) fn exec_over(&self, sandbox: SandboxId, exec: String, report: RunReport) {
+    pub(super) fn exec_over(&self, sandbox: SandboxId, exec: String, mut report: RunReport) {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
+            note_refusals(
+                &shared.config,
+                sandbox.0,
+                &RunId::sandbox(sandbox),
+                &mut report,
+            );
             if let Err(e) = shared.table.exec_over(sandbox, &exec, report) {
                 tracing::warn!(%sandbox, exec, error = %e, "could not keep the record of an exec");
                 return;
@@ -425,6 +431,22 @@ impl Reports {
                 let _told_again_after_restart = shared.runtime.forget(&[id]);
             }
         });
+    }
+}
+
+/// Tells with a failure where the run's rules did not let it go.
+fn note_refusals(
+    config: &crate::Config,
+    owner: prism_types::Id,
+    run: &RunId,
+    report: &mut RunReport,
+) {
+    let places = prism_network::take_refusals(&secrets::dir(config, owner), run);
+    if let Some(places) = places.filter(|_| report.failure().is_some()) {
+        outcome::add(
+            &mut report.detail,
+            &format!("{} {places}", prism_types::KEPT_FROM),
+        );
     }
 }
 
@@ -446,14 +468,7 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
             &format!("secrets could not be hidden in its output: {e}"),
         );
     }
-    if let Some(places) = prism_network::take_refusals(&secrets::dir(config, task.job.0), &run)
-        .filter(|_| report.failure().is_some())
-    {
-        outcome::add(
-            &mut report.detail,
-            &format!("{} {places}", prism_types::KEPT_FROM),
-        );
-    }
+    note_refusals(config, task.job.0, &run, report);
     let mut written = spec
         .iter()
         .flat_map(|spec| volumes::written(&spec.attached));

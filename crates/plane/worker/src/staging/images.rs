@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
-use prism_runtime::PULLED;
+use prism_runtime::{ImageInfo, PULLED};
 use prism_spec::ImageRef;
 
 use crate::session::Shared;
@@ -59,7 +59,8 @@ pub(crate) fn pull(shared: &Shared, name: &str, holder: Option<&Path>) -> io::Re
     );
     pulls().remove(&image.name());
     if is_new? {
-        cache.trim(shared.config.offers.image_cache.0, digest, &|digest| {
+        let kept = [beneath_sandboxes(shared), vec![digest.to_owned()]].concat();
+        cache.trim(shared.config.offers.image_cache.0, &kept, &|digest| {
             remove_unpacked(shared, digest)
         });
         shared.offers_changed.notify_one();
@@ -96,37 +97,70 @@ pub(crate) fn pulled(shared: &Shared) -> impl Iterator<Item = String> {
         .map(|(name, digest)| format!("{name}@sha256:{digest}"))
 }
 
+/// The digests of the images that sandboxes and snapshots lie on.
+fn beneath_sandboxes(shared: &Shared) -> Vec<String> {
+    let data_dir = &shared.config.data_dir;
+    let sandboxes = shared
+        .table
+        .those(|_| true)
+        .into_iter()
+        .filter_map(|id| Some(shared.table.get(id)?.0.image));
+    let snapshots = entries(&data_dir.join("snapshots")).filter_map(|(file, _)| {
+        crate::service::snapshot_image(data_dir, file.strip_suffix(".tar.zst")?)
+    });
+    sandboxes
+        .chain(snapshots)
+        .filter_map(|image| Some(hex(&found(shared, &image)?)))
+        .collect()
+}
+
+fn found(shared: &Shared, image: &ImageRef) -> Option<ImageInfo> {
+    match image {
+        ImageRef::Named(name) => shared.files.image(name).ok(),
+        ImageRef::Host => None,
+    }
+}
+
+fn hex(image: &ImageInfo) -> String {
+    image.digest.trim_start_matches("sha256:").to_owned()
+}
+
+pub(crate) fn is_pulled(shared: &Shared, image: &ImageRef) -> bool {
+    found(shared, image).is_some_and(|found| found.name.starts_with(PULLED))
+}
+
 /// Removes the image that was loaded under a name, or else those that were pulled under it.
 pub(crate) fn remove(shared: &Shared, name: &str) -> io::Result<()> {
+    let (cache, used) = (cache(shared), beneath_sandboxes(shared));
+    let busy = |who| {
+        Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            format!("{who} uses it"),
+        ))
+    };
     if let Some(loaded) = shared
         .files
         .image(name)
         .ok()
         .filter(|found| !found.name.starts_with(PULLED))
     {
-        let data_dir = &shared.config.data_dir;
-        let sandboxes = shared
-            .table
-            .those(|_| true)
-            .into_iter()
-            .filter_map(|id| Some(shared.table.get(id)?.0.image));
-        let snapshots = entries(&data_dir.join("snapshots")).filter_map(|(file, _)| {
-            crate::service::snapshot_image(data_dir, file.strip_suffix(".tar.zst")?)
-        });
-        let is_it = |image| matches!(image, ImageRef::Named(name) if shared.files.image(&name).is_ok_and(|used| used.digest == loaded.digest));
-        if sandboxes.chain(snapshots).any(is_it) {
-            return Err(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "a sandbox or snapshot lies on it",
-            ));
+        if used.contains(&hex(&loaded)) {
+            return busy("a sandbox or snapshot");
         }
         return shared.files.image_remove(name).map_err(io::Error::other);
     }
-    let cache = cache(shared);
-    match &cache.untag(&Reference::parse(name)?)[..] {
-        [] => Err(io::ErrorKind::NotFound.into()),
-        all => all
-            .iter()
-            .try_for_each(|digest| cache.remove(digest, &|digest| remove_unpacked(shared, digest))),
+    let image = Reference::parse(name)?;
+    let all = cache.digests(&image);
+    if all.iter().any(|digest| used.contains(digest)) {
+        return busy("a sandbox or snapshot");
     }
+    if all.iter().any(|digest| cache.is_held(digest)) {
+        return busy("a job");
+    }
+    cache.untag(&image);
+    if all.is_empty() {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    all.iter()
+        .try_for_each(|digest| cache.remove(digest, &|digest| remove_unpacked(shared, digest)))
 }

@@ -97,8 +97,16 @@ pub(crate) fn variables(config: &Config, owner: Id, attached: &Attachments) -> i
     Ok(env)
 }
 
-/// Before Linux 6.3 a file in memory cannot be shown to root's runs as their own. On the host its folder guards it.
-fn file_mode() -> u32 {
+/// Every user inside may read a secret's file, but for what programs refuse then. On the host its folder guards it.
+fn file_mode(at: &str, value: &[u8]) -> u32 {
+    let is_checked = memchr::memmem::find(value, b"PRIVATE KEY--").is_some()
+        && !value.starts_with(b"{")
+        || at.ends_with("pgpass")
+        || at.ends_with(".netrc");
+    if !is_checked || at.starts_with("/home/") {
+        return 0o444;
+    }
+    // Before Linux 6.3 a file in memory cannot be shown to root's runs as their own.
     let release = rustix::system::uname()
         .release()
         .to_string_lossy()
@@ -141,18 +149,17 @@ pub(super) fn stage(
         publish: attached.publish.clone(),
         credentials: Vec::new(),
     };
-    for secret in &attached.secrets {
+    for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;
-        let path = dir.join("values").join(&secret.name);
-        replace(
-            &path,
-            &shared
-                .wants
-                .ask(Want::Secret(owner, secret.name.clone()))?
-                .into_bytes(),
-        )?;
-        fs::set_permissions(&path, fs::Permissions::from_mode(file_mode()))?;
+        let value = shared
+            .wants
+            .ask(Want::Secret(owner, secret.name.clone()))?
+            .into_bytes();
+        replace(&dir.join("values").join(&secret.name), &value)?;
         if let Some(at) = &secret.file {
+            let path = dir.join("files").join(n.to_string());
+            replace(&path, &value)?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(file_mode(at, &value)))?;
             staged.show(path, at, true);
         }
         if let Some(((scheme, host), header)) = secret
@@ -180,10 +187,31 @@ pub(super) fn stage(
         let files = settings.write(&dir, prism_content::roots_pem)?;
         staged.layers.push(prism_runtime::network_layer(&dir));
         staged.show(files.resolver, "/etc/resolv.conf", true);
-        files
-            .roots
-            .into_iter()
-            .for_each(|roots| staged.show(roots, ROOTS, true));
+        if let Some(roots) = files.roots {
+            staged
+                .layers
+                .push(as_system_roots(&roots, &super::kept(config, owner))?);
+            staged.show(roots, ROOTS, true);
+        }
     }
     Ok(())
+}
+
+/// A layer for programs that read no variable. Unlike a mount it lets package managers replace the file.
+fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Result<PathBuf> {
+    let pem = fs::read(roots)?;
+    let layer = kept
+        .join("roots")
+        .join(prism_content::sha256_of(&pem[..])?.0);
+    let file = layer.join("etc/ssl/certs/ca-certificates.crt");
+    if !file.exists() {
+        replace(&file, &pem)?;
+    }
+    for path in file.ancestors().take_while(|path| path.starts_with(&layer)) {
+        fs::set_permissions(
+            path,
+            fs::Permissions::from_mode(if path == file { 0o644 } else { 0o755 }),
+        )?;
+    }
+    Ok(layer)
 }

@@ -33,6 +33,9 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     if said(NO_NETWORK) && !spec.attached.has_network() {
         out.note("a task has no network but a loopback of its own: give it one with --network internet (`network` in a job file), or run it with --isolation none");
     }
+    if said(NO_NETWORK) && said(&["localhost", "127.0.0.1"]) {
+        out.note("localhost is the task itself; it reaches its machine as host.prism.internal, with --network host.prism.internal:PORT");
+    }
     if let Some(device) = message.and_then(device) {
         out.note(&format!(
             "a task has none of this machine's devices, such as {device}: run it with --isolation none, or give it one with --gpu 1 or --device"

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR, TASK_PATH};
 
+use super::{add_tree, packages, scan};
 use crate::volumes::with_home;
 
 fn variable(name: &str) -> Option<PathBuf> {
@@ -156,7 +157,21 @@ pub(super) fn find(
         None => None,
     };
     let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
-    if let Some(prefix) = python.and_then(|prefix| prefix.canonicalize().ok()) {
+    if let Some((prefix, given)) =
+        python.and_then(|given| Some((given.canonicalize().ok()?, given)))
+    {
+        let names = packages::named_by_scripts(&prefix)
+            .into_iter()
+            .chain(std::path::absolute(given));
+        folders.extend(
+            names
+                .filter(|name| {
+                    name.is_absolute()
+                        && name.iter().all(|part| part != "..")
+                        && name.canonicalize().is_ok_and(|real| real == prefix)
+                })
+                .map(|name| PathBuf::from_iter(name.components())),
+        );
         folders.extend(installations(&prefix));
         lists.extend(
             [
@@ -167,22 +182,12 @@ pub(super) fn find(
             .filter(|(_, mark)| prefix.join(mark).exists())
             .map(|(name, _)| (*name, prefix.clone())),
         );
-        for source in crate::environment::editable_sources(&prefix)
-            .into_iter()
-            .map(PathBuf::from)
-        {
-            match project
-                .and_then(|root| source.strip_prefix(root).ok())
-                .filter(|_| !source.starts_with(&prefix))
-            {
-                Some(within) => lists.push(("PYTHONPATH", Path::new(TASK_DIR).join(within))),
-                None => folders.push(source),
-            }
-        }
+        let searched = bring_editable(submission, &prefix, project, &mut folders)?;
+        lists.extend(searched.into_iter().map(|folder| ("PYTHONPATH", folder)));
         lists.push(("PATH", prefix.join("bin")));
         folders.push(prefix);
     }
-    for name in &local.environments {
+    for name in &submission.local.environments {
         let folder = directory
             .join(with_home(name))
             .canonicalize()
@@ -196,16 +201,69 @@ pub(super) fn find(
     folders.dedup_by(|inner, outer| inner.starts_with(outer));
     folders.retain(|folder| {
         !is_of_system(folder)
-            && !spec
+            && !submission
+                .spec
                 .volume_places()
                 .any(|at| folder.starts_with(at) || Path::new(at).starts_with(folder))
     });
+    if !folders.is_empty() {
+        submission.spec.env.insert(
+            prism_spec::PACKAGES_VARIABLE.to_owned(),
+            packages::digest(&folders),
+        );
+    }
     submission.local.environments = folders
         .iter()
         .map(|folder| folder.display().to_string())
         .collect();
     prepend(submission, lists);
     Ok(())
+}
+
+/// Editable packages are code, so tasks get them as they are now, like the project. Answers where Python is to look for them.
+fn bring_editable(
+    submission: &mut Submission,
+    prefix: &Path,
+    project: Option<&Path>,
+    folders: &mut Vec<PathBuf>,
+) -> Result<Vec<PathBuf>, String> {
+    let (all, mut searched) = (packages::editable(prefix), Vec::new());
+    for (n, packages::Editable { folder, package }) in all.iter().enumerate() {
+        let spec = &submission.spec;
+        if let Some(within) = project
+            .and_then(|root| folder.strip_prefix(root).ok())
+            .filter(|_| package.is_empty())
+        {
+            searched.push(Path::new(TASK_DIR).join(within));
+        } else if spec.isolation == IsolationSpec::Sandbox
+            && !spec.volume_places().any(|at| folder.starts_with(at))
+        {
+            let manifest =
+                scan::sources(folder).map_err(|e| format!("python: an editable package: {e}"))?;
+            add_tree(
+                submission,
+                folder,
+                manifest,
+                format!("/editable/{n}/{package}").trim_end_matches('/'),
+            );
+            searched.push(format!("/editable/{n}").into());
+        }
+    }
+    // Other ways of installing find their files only where they are.
+    let others = crate::environment::editable_sources(prefix)
+        .into_iter()
+        .flat_map(fs::canonicalize);
+    for source in others.filter(|source| !all.iter().any(|known| known.folder.starts_with(source)))
+    {
+        match project
+            .and_then(|root| source.strip_prefix(root).ok())
+            .filter(|_| !source.starts_with(prefix))
+        {
+            Some(within) => searched.push(Path::new(TASK_DIR).join(within)),
+            None => folders.push(source),
+        }
+    }
+    Ok(searched)
 }
 
 /// Puts folders at the front of search paths.

@@ -1,6 +1,8 @@
 //! A person's project as it is: its folder, its environment, and their way to a server.
 
 pub mod environment;
+mod outputs;
+mod packages;
 mod scan;
 pub mod upload;
 
@@ -107,18 +109,14 @@ pub fn read(
             ..ManifestEntry::default()
         }));
     }
+    let outputs = &spec.project.outputs.paths;
     // Empty, or a task would go on from the checkpoint of a run by hand.
-    let outputs = spec
-        .project
-        .outputs
-        .paths
-        .iter()
-        .filter(|path| root.join(path).is_dir());
-    added.extend(outputs.map(|path| ManifestEntry {
-        path: path.clone(),
-        ..ManifestEntry::default()
-    }));
-    let manifest = scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?;
+    added.extend(
+        outputs
+            .iter()
+            .flat_map(|path| outputs::folders(&root, path)),
+    );
+    let mut manifest = scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?;
     if spec.sweep().is_some()
         && manifest
             .entries
@@ -127,6 +125,7 @@ pub fn read(
     {
         return Err(OWN_PARAMS.to_owned());
     }
+    outputs::prepare(&root, outputs, &mut manifest);
     add_tree(submission, &root, manifest, TASK_DIR);
     Ok(())
 }

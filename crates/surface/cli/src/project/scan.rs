@@ -150,6 +150,41 @@ pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
     )
 }
 
+/// Of the packages in a folder: what is not ignored, and the modules that a build has put among that.
+pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
+    let is_module = |name: &str| name.ends_with(".py") || name.ends_with(".so");
+    let is_repository = ["pyproject.toml", "setup.py", ".git"]
+        .iter()
+        .any(|mark| root.join(mark).exists());
+    let is_code = |name: &str, path: &Path| {
+        is_module(name)
+            || prism_content::entries(path)
+                .any(|(name, inner)| is_module(&name) || inner.join("__init__.py").exists())
+    };
+    let others =
+        prism_content::entries(root).filter(|(name, path)| is_repository && !is_code(name, path));
+    let mut found = unignored(root, others.map(|(_, path)| path).collect())?;
+    let folders = Vec::from_iter(
+        found
+            .iter()
+            .filter(|(_, meta)| meta.is_dir())
+            .map(|(path, _)| format!("{path}/")),
+    );
+    for folder in folders.into_iter().chain([String::new()]) {
+        for (name, path) in
+            prism_content::entries(&root.join(&folder)).filter(|(name, _)| is_module(name))
+        {
+            found.extend(
+                path.metadata()
+                    .ok()
+                    .filter(Metadata::is_file)
+                    .map(|meta| (format!("{folder}{name}"), meta)),
+            );
+        }
+    }
+    manifest(root, found)
+}
+
 /// Of what `.gitignore` and `.prismignore` leave, without `skipped`, and with `added` in the place of what is there.
 pub(super) fn project(
     root: &Path,
@@ -157,6 +192,41 @@ pub(super) fn project(
     added: Vec<ManifestEntry>,
 ) -> io::Result<Manifest> {
     skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
+    let mut manifest = manifest(root, unignored(root, skipped)?)?;
+    let mut outside = None;
+    for ManifestEntry { path, link, .. } in manifest
+        .entries
+        .iter_mut()
+        .filter(|entry| entry.link.is_some())
+    {
+        let Ok(real) = root.join(&*path).canonicalize() else {
+            continue;
+        };
+        match real.strip_prefix(root) {
+            Ok(within) if link.as_ref().is_some_and(|to| to.starts_with('/')) => {
+                *link = Some(format!(
+                    "./{}{}",
+                    "../".repeat(path.matches('/').count()),
+                    within.display()
+                ))
+            }
+            Err(_) if !real.starts_with("/usr") => {
+                outside = Some(format!(
+                    "{path} is a link out of the project, to {}; tasks see that with `volumes: [{path}]`",
+                    real.display()
+                ))
+            }
+            _ => {}
+        }
+    }
+    outside.inspect(|text| note(text));
+    manifest.entries.extend(added);
+    manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+    manifest.entries.dedup_by(|a, b| a.path == b.path);
+    Ok(manifest)
+}
+
+fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
     // What this very command writes would make each start another run.
     skipped.extend(
         [
@@ -189,36 +259,5 @@ pub(super) fn project(
         .require_git(is_in_git)
         .add_custom_ignore_filename(".prismignore")
         .filter_entry(is_wanted);
-    let mut manifest = manifest(root, walk(root, &walker)?)?;
-    let mut outside = None;
-    for ManifestEntry { path, link, .. } in manifest
-        .entries
-        .iter_mut()
-        .filter(|entry| entry.link.is_some())
-    {
-        let Ok(real) = root.join(&*path).canonicalize() else {
-            continue;
-        };
-        match real.strip_prefix(root) {
-            Ok(within) if link.as_ref().is_some_and(|to| to.starts_with('/')) => {
-                *link = Some(format!(
-                    "./{}{}",
-                    "../".repeat(path.matches('/').count()),
-                    within.display()
-                ))
-            }
-            Err(_) if !real.starts_with("/usr") => {
-                outside = Some(format!(
-                    "{path} is a link out of the project, to {}; tasks see that with `volumes: [{path}]`",
-                    real.display()
-                ))
-            }
-            _ => {}
-        }
-    }
-    outside.inspect(|text| note(text));
-    manifest.entries.extend(added);
-    manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
-    manifest.entries.dedup_by(|a, b| a.path == b.path);
-    Ok(manifest)
+    walk(root, &walker)
 }

@@ -115,7 +115,9 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
             .and_then(|all| all.remove(&name))
             .map_err(failed)?,
     }
-    out.note(&format!("secret {name} is {done}"));
+    out.note(&format!(
+        "secret {name} is {done}, for work that begins from now on"
+    ));
     Ok(Exit::Ok)
 }
 

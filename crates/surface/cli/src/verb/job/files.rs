@@ -107,6 +107,13 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         .iter()
         .flat_map(|of| of.files.iter().map(|file| (of.task, file)))
         .collect();
+    if files.is_empty() && exit == Exit::Partial {
+        return Err(
+            Failure::defect(format!("the files of {} cannot be had now", job.name))
+                .because(prism_types::Reason::Lost, "")
+                .next("prismctl node ls"),
+        );
+    }
     if files.is_empty() {
         return Err(absent(
             "left no such files; those of failed tasks are kept with `outputs: {paths: […], on_failure: true}`",
@@ -142,15 +149,12 @@ async fn fetch_all(
     out: &Out,
 ) -> Result<(), Failure> {
     let id = job.id.to_string();
-    if let Some(new) = dir
-        .ancestors()
-        .filter(|dir| *dir != Path::new("") && !dir.exists())
-        .last()
-    {
+    if prism_content::entries(dir).next().is_none() {
         fs::create_dir_all(dir)
-            .and_then(|()| fs::write(new.join(MARK), ""))
+            .and_then(|()| fs::write(dir.join(MARK), ""))
             .map_err(unwritten(dir))?;
     }
+    let mut own = std::collections::BTreeSet::from([dir.join(MARK)]);
     let (mut done, total, mut progress) = (
         0,
         files.iter().map(|(_, file)| file.size).sum(),
@@ -167,6 +171,20 @@ async fn fetch_all(
         })
         .await?;
         done += file.size;
+        own.insert(top.join(&file.path));
+    }
+    let mut there = ignore::WalkBuilder::new(dir)
+        .standard_filters(false)
+        .build()
+        .flatten()
+        .map(ignore::DirEntry::into_path);
+    if dir.join(MARK).exists()
+        && let Some(old) = there.find(|path| path.is_file() && !own.contains(path))
+    {
+        out.note(&format!(
+            "the folder has files from before, which are not of this fetch, such as {}",
+            old.display()
+        ));
     }
     let whose = task.map_or(String::new(), |task| format!(" of task {task}"));
     out.note(&format!(

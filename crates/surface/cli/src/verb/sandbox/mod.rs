@@ -383,6 +383,15 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if s.resources.disk.0 > 0 {
         t.row(["disk", &human::size(s.resources.disk.0)]);
     }
+    if !s.resources.gpu.is_none() {
+        t.row(["gpu", &s.resources.gpu.to_string()]);
+    }
+    for (field, list) in s.attached.iter().filter_map(Value::as_object).flatten() {
+        let each = list.as_array().into_iter().flatten();
+        let names =
+            each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));
+        t.row([field, &Vec::from_iter(names).join(", ")]);
+    }
     let labels: Vec<String> = s.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !labels.is_empty() {
         t.row(["labels", &labels.join(", ")]);

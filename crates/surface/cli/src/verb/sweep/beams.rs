@@ -333,7 +333,14 @@ impl<'a> Beams<'a> {
 
     /// Prints all that have a point. Times are seconds.
     pub fn csv(&self, out: &Out) -> Result<(), Failure> {
-        let columns = self.columns(&self.fields, &[Source::Reason]);
+        let columns = match self.sweep.repeat {
+            Some(_) => self.columns(
+                &self.fields,
+                &[Source::Reason, Source::Time, Source::Memory],
+            ),
+            // Programs read these columns.
+            None => self.columns(&self.fields, &[Source::Reason]),
+        };
         let print = |cell: &dyn Fn(Source<'_>) -> String| {
             let cells: Vec<String> = columns
                 .iter()

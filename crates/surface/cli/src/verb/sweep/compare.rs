@@ -59,6 +59,30 @@ fn beams_time(sweep: &SweepView) -> Millis {
     Millis(sweep.completed.iter().filter_map(|beam| beam.wall_ms).sum())
 }
 
+/// The mean and spread of a field at the best point.
+fn over_seeds(sweep: &SweepView, field: &str) -> Option<String> {
+    let best = sweep.best.as_ref()?;
+    let first = best.index.checked_sub(
+        best.point
+            .get(prism_spec::SEED)?
+            .as_u64()?
+            .try_into()
+            .ok()?,
+    )?;
+    let seeds = first..first + sweep.repeat?;
+    let values = sweep
+        .completed
+        .iter()
+        .filter(|beam| seeds.contains(&beam.index))
+        .map(|beam| {
+            let mut result = beam.result.clone()?;
+            flatten(&mut result);
+            super::beams::number(result.get(field)?)
+        });
+    let (mean, spread) = prism_spec::mean_and_spread(&values.collect::<Option<Vec<_>>>()?);
+    Some(format!("{} +/-{}", mean as f32, spread as f32))
+}
+
 fn table(sweeps: &[SweepView]) -> Table {
     let names = sweeps.iter().map(|s| (s.name.clone(), Column::Cut));
     let mut table = Table::with(
@@ -99,6 +123,9 @@ fn table(sweeps: &[SweepView]) -> Table {
         let is_taken = sweeps.iter().any(|s| s.parameters.contains(metric));
         let of = if is_taken { "result." } else { "" };
         row(&format!("  {of}{metric}"), &|s| {
+            if s.repeat.is_some() {
+                return over_seeds(s, metric);
+            }
             let mut result = s.best.as_ref()?.result.clone();
             flatten(&mut result);
             result.get(metric).map(exact)

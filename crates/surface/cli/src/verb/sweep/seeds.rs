@@ -8,13 +8,20 @@ use serde_json::{Map, Value};
 
 use super::beams::number;
 
-/// Of a sweep whose results are flat. A point is its first beam, or one that has not ended well.
+/// Of a sweep whose results are flat. A point is the sweep's best beam, its first, or one that has not ended well.
 pub(super) fn by_point(sweep: &SweepView) -> Option<SweepView> {
     let (repeat, mut groups) = (
         sweep.repeat? as usize,
         BTreeMap::<u64, Vec<&BeamView>>::new(),
     );
-    for beam in &sweep.completed {
+    let is_best = |beam: &&BeamView| {
+        sweep
+            .best
+            .as_ref()
+            .is_some_and(|best| best.index == beam.index)
+    };
+    let (best, others): (Vec<_>, Vec<_>) = sweep.completed.iter().partition(is_best);
+    for beam in best.into_iter().chain(others) {
         groups
             .entry(u64::from(beam.index).checked_sub(beam.point.get(SEED)?.as_u64()?)?)
             .or_default()
@@ -57,10 +64,21 @@ fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> Bea
         if !result.contains_key(name) && values(name).len() == repeat {
             let (mean, spread) = mean_and_spread(&values(name));
             result.insert(name.clone(), mean.into());
-            result.extend(
-                (!seeds[0].point.contains_key(name))
-                    .then(|| (format!("{name}_std"), Value::from(spread))),
-            );
+            let own = format!("{name}_std");
+            let is_taken = results.iter().any(|result| result.contains_key(&own));
+            let own = if is_taken {
+                format!("{name}_seed_std")
+            } else {
+                own
+            };
+            result.extend((!seeds[0].point.contains_key(name)).then(|| (own, Value::from(spread))));
+        } else if let Some(text) = results
+            .first()
+            .and_then(|first| first.get(name))
+            .filter(|value| number(value).is_none())
+            && results.iter().all(|other| other.get(name) == Some(text))
+        {
+            result.insert(name.clone(), text.clone());
         }
     }
     result.insert(

@@ -64,13 +64,18 @@ pub(crate) struct OfferArgs {
     bucket: Option<String>,
 }
 
-fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, std::fs::Metadata), String> {
+fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
     let wrong = |why: &dyn std::fmt::Display| format!("{flag} {text}: {why}");
     let (name, path) = text
         .split_once('=')
         .ok_or_else(|| wrong(&"expected NAME=PATH"))?;
     let path = std::path::absolute(path).map_err(|e| wrong(&e))?;
-    let found = path.metadata().map_err(|e| wrong(&e))?;
+    // After a boot a disk may be late, or a device unplugged.
+    let found = path
+        .metadata()
+        .inspect_err(|e| eprintln!("prismd: {}; it is offered once it is there", wrong(e)))
+        .ok()
+        .map(|meta| meta.file_type());
     Ok((name.parse().map_err(|e| wrong(&e))?, path, found))
 }
 
@@ -93,7 +98,7 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<Offers, String> {
     for text in or(args.device, file.device) {
         let (name, path, found) = named("--device", &text)?;
         if !path.starts_with("/dev")
-            || !(found.file_type().is_char_device() || found.file_type().is_block_device())
+            || found.is_some_and(|kind| !kind.is_char_device() && !kind.is_block_device())
         {
             return Err(format!(
                 "--device {text}: expected a device file beneath /dev"

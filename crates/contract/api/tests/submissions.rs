@@ -27,7 +27,8 @@ fn common() -> Value {
         "isolation": "sandbox", "resources": {"cpu": "500m", "memory": "64Mi"}, "pids": 10,
         "retries": 2, "backoff": {"initial": "1s", "factor": 2.0, "max": "10s", "jitter": 0.1},
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
-        "labels": {"team": "blue"},
+        "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
+        "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
     })
 }
 
@@ -76,7 +77,7 @@ fn sweeps() -> Vec<Value> {
             with(common(), rest),
             json!({"sweep": "s", "runners": {"a": {"command": ["x"]}, "b": {"script": {"path": "b.py", "content": "1"}}}}),
         ),
-        json!({"sweep": "s", "script": {"path": "s.py", "content_base64": "eA=="}, "space": {"g": [1]}, "search": "grid"}),
+        json!({"sweep": "s", "script": {"path": "s.py", "content_base64": "eA=="}, "space": {"g": [1]}, "search": "grid", "repeat": 2}),
     ]
 }
 
@@ -110,6 +111,7 @@ fn sandboxes_as_well() {
     let body = json!({
         "name": "box", "namespace": "lab", "image": "host", "snapshot": "snap-1", "pids": 5,
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
+        "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
     });
     let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&read);

@@ -99,3 +99,11 @@ pub enum Want {
     /// Contents of a scope from another node; with the digest of an image, from one that has that.
     Content(String, Option<String>, ContentQuery),
 }
+
+impl DataCall {
+    /// [`DataCall::Hold`] of a job's trees.
+    pub fn hold(spec: &prism_spec::JobSpec, job: Option<JobId>) -> Self {
+        let trees = spec.project.trees.iter().map(|tree| tree.sha256.clone());
+        Self::Hold(spec.namespace.clone(), trees.collect(), job)
+    }
+}

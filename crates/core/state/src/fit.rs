@@ -13,6 +13,14 @@ pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
     if !spec.volumes.is_empty() && !node.allow_plain {
         return Some(NO_FOLDERS.to_owned());
     }
+    if spec.has_gpus()
+        && let Some(piece) = node.labels.get(offer::GPU_PIECE)
+        && piece.parse().is_ok_and(|piece| spec.resources.gpu > piece)
+    {
+        return Some(format!(
+            "has only {piece} gpu in one piece: sandboxes hold shares of several"
+        ));
+    }
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
 }
 
@@ -32,7 +40,9 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
                 .map_or_else(|| offer::volume(name), offer::managed),
         ) {
             None if volume.managed.is_some() => {
-                return Some(format!("lacks the managed volume {name}"));
+                return Some(format!(
+                    "lacks the managed volume {name} (if its node is gone for good, submit anew)"
+                ));
             }
             None => {
                 return Some(format!(

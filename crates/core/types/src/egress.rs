@@ -233,7 +233,8 @@ mod tests {
     #[test]
     fn rules_come_back_and_say_whether_they_open_private_addresses() {
         let public = "internet:443 PyPI.org. *.a.b:1-9 0.0.0.0/0 203.0.113.0/24:80 [2001:db8::1]:22 2001:db8::/32";
-        let private = "localhost:5432 8.0.0.0/6 169.254.169.254 fd00::/8:80 64:ff9b::a00:1 ::1";
+        let private =
+            "host.prism.internal:5432 8.0.0.0/6 169.254.169.254 fd00::/8:80 64:ff9b::a00:1 ::1";
         for (all, opens) in [(public, false), (private, true)] {
             for text in all.split(' ') {
                 let rule: EgressRule = text.parse().unwrap();

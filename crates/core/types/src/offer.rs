@@ -8,6 +8,15 @@ pub const PREFIX: &str = "prism.offer/";
 /// Has the number of its GPUs.
 pub const GPUS: &str = "prism.offer/gpu";
 
+/// There while sandboxes hold shares of several GPUs, so that less can be had in one piece than is free: that piece.
+pub const GPU_PIECE: &str = "prism.offer/gpu-piece";
+
+/// Of a node with a bucket: [`ALL_SENT`], or `behind`.
+pub const BUCKET: &str = "prism.offer/bucket";
+
+/// The bucket has the outputs of all tasks that are over.
+pub const ALL_SENT: &str = "all-sent";
+
 /// Of a folder that its operator offers: `ro` or `rw`.
 pub fn volume(name: &Name) -> String {
     format!("{PREFIX}volume.{name}")

@@ -210,6 +210,7 @@ impl Control {
         let told = async {
             self.send_rest(node, &held, &to).await;
             self.share_keys(node).await;
+            self.share_trees(node).await;
             std::future::pending().await
         };
         tokio::select! {

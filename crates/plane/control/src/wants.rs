@@ -55,6 +55,28 @@ impl Control {
         all.into_iter().map(|(_, node)| node).collect()
     }
 
+    /// A server that is new, or was away, gets the folders of all jobs that may run again.
+    pub(crate) async fn share_trees(&self, node: NodeId) {
+        let holds = |s: &prism_state::State| {
+            s.server(node)?;
+            let mut jobs =
+                Vec::from_iter(s.jobs().filter(|job| {
+                    !job.spec().project.trees.is_empty() || job.spec().has_outputs()
+                }));
+            jobs.sort_by_key(|job| job.record().state.is_final());
+            Some(Vec::from_iter(
+                jobs.iter()
+                    .map(|job| DataCall::hold(job.spec(), Some(job.id()))),
+            ))
+        };
+        for call in self.read(holds).await.unwrap_or_default() {
+            let Some(server) = self.node(node).filter(|server| server.stages()) else {
+                return;
+            };
+            let _its_tasks_say_so = server.data(call).await;
+        }
+    }
+
     /// Answers beside the session, which goes on meanwhile.
     pub(crate) fn give(&self, node: NodeId, number: u64, want: Want) {
         let Some(turn) = self

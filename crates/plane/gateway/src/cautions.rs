@@ -54,6 +54,22 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
         let at = r.defaults_from.utc();
         format!("from {at} on, finished work is removed after 30 days; choose another time with prismd --keep TIME|forever")
     });
-    let all = [plain, endless, everywhere, unlimited, open, upgraded];
+    let nodes = || state.nodes().map(|n| n.record());
+    let bucket = |n: &prism_state::NodeRecord| {
+        n.labels
+            .get(prism_types::offer::BUCKET)
+            .map(|how| how == prism_types::offer::ALL_SENT)
+    };
+    let unsent = some_of(
+        nodes()
+            .filter(|n| bucket(n) != Some(true))
+            .map(|n| n.name.as_str()),
+    )
+    .filter(|_| nodes().any(|n| bucket(n).is_some()));
+    let unsent = unsent
+        .map(|names| format!("nodes without --bucket, or with outputs that it lacks: {names}"));
+    let all = [
+        unsent, plain, endless, everywhere, unlimited, open, upgraded,
+    ];
     all.into_iter().flatten().collect()
 }

@@ -71,22 +71,10 @@ pub(crate) async fn write(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     Ok(answer::nothing())
 }
 
-fn hold(spec: &JobSpec, job: Option<JobId>) -> DataCall {
-    DataCall::Hold(
-        spec.namespace.clone(),
-        spec.project
-            .trees
-            .iter()
-            .map(|tree| tree.sha256.clone())
-            .collect(),
-        job,
-    )
-}
-
 /// Refuses a job whose trees are not whole.
 pub(crate) async fn check(app: &App, spec: &JobSpec) -> Answered<()> {
     if !spec.project.trees.is_empty() {
-        call(app, hold(spec, None))
+        call(app, DataCall::hold(spec, None))
             .await
             .map_err(|e| crate::admission::about("trees", e))?;
     }
@@ -106,7 +94,7 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
         .into_iter()
         .filter(|node| node.is_server)
     {
-        let call = hold(spec, Some(job));
+        let call = DataCall::hold(spec, Some(job));
         copies.push(tokio::spawn(async move {
             if let Err(e) = server.service.data(call).await {
                 tracing::warn!(%job, node = %server.id, error = %e, "a server has no copy of a job's files");

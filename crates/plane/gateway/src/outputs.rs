@@ -48,15 +48,10 @@ async fn find(
     job: JobId,
     row: &TaskRow,
 ) -> Result<Option<(Manifest, DataNode)>, String> {
-    let Some(own) = row
-        .task
-        .node
-        .filter(|_| row.task.state.is_final())
-        .map(Some)
-        .or((row.task.state == TaskState::Completed).then_some(None))
-    else {
+    let own = row.task.node;
+    if !row.task.state.is_final() || row.task.attempt == 0 {
         return Ok(None);
-    };
+    }
     let (mut nodes, task) = (
         app.control.data_nodes().await,
         TaskRef {
@@ -71,7 +66,10 @@ async fn find(
         match node.service.data(DataCall::Outputs(task)).await {
             Ok(answer) => return Ok(Some((Manifest::parse(&answer.into_bytes())?, node))),
             Err(e) if e.reason != Reason::NotFound => why = e.message,
-            Err(_) if Some(node.id) == own && row.task.state != TaskState::Completed => {
+            Err(_)
+                if own.is_none_or(|own| own == node.id)
+                    && row.task.state != TaskState::Completed =>
+            {
                 return Ok(None);
             }
             Err(_) => {}

@@ -71,7 +71,7 @@ pub(crate) async fn change(
     Ok(())
 }
 
-/// Of these nodes the open one with most room, if that and the namespace's quota are enough.
+/// Of these nodes the one with most room, open ones first, if that and the namespace's quota are enough.
 pub(crate) fn place(
     state: &State,
     among: &[NodeId],
@@ -95,12 +95,14 @@ pub(crate) fn place(
     let open = among
         .iter()
         .filter_map(|id| state.node(*id))
-        .filter(|node| node.is_open() && node.free().disk.0 >= more);
-    open.max_by_key(|node| node.free().disk)
+        .filter(|node| {
+            node.record().state == prism_types::NodeState::Healthy && node.free().disk.0 >= more
+        });
+    open.max_by_key(|node| (node.is_open(), node.free().disk))
         .map(|node| node.record().id)
         .ok_or_else(|| {
             Refusal::invalid(format!(
-                "volumes: no node that is open to it has {} of disk free",
+                "volumes: no node that answers and suits it has {} of disk free",
                 Bytes(more)
             ))
         })
@@ -207,6 +209,16 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             asked.is_none_or(|node| node.record().id == *id)
                 && known.is_none_or(|(node, _)| node == *id)
         });
+        if let Some(node) = known
+            .filter(|_| among.is_empty())
+            .and_then(|(node, _)| s.node(node))
+        {
+            let why = format!(
+                "it is on the node {}, until that or the volume is removed",
+                node.record().name
+            );
+            return Err(Refusal::new(Reason::Conflict, why));
+        }
         place(
             s,
             &among,

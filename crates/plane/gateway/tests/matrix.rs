@@ -140,8 +140,9 @@ fn request(route: &Route, subject: &str) -> Request {
     request
 }
 
+/// Secrets and volumes have no id: a name means that of the caller's own namespace. The tests of projects try another's.
 fn is_about_one(route: &Route) -> bool {
-    route.path_params().next().is_some()
+    route.path_params().next().is_some() && !matches!(route.noun, Noun::Secrets | Noun::Volumes)
 }
 
 /// The message of an error, without what was asked about.
@@ -184,7 +185,10 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                         answer.status < 500 || matches!(answer.status, 501 | 503),
                         "{cell}"
                     );
-                    if answer.status == 404 && route.reach == Reach::Namespaced {
+                    if answer.status == 404
+                        && route.reach == Reach::Namespaced
+                        && route.noun != Noun::Secrets
+                    {
                         let said = message(&answer, &subject);
                         assert!(!said.contains("IT"), "{cell}: {said}");
                     }

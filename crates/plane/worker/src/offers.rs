@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::PoisonError;
 
 use prism_content::{Bucket, Registries};
 use prism_types::{Bytes, Labels, Name, offer};
@@ -37,19 +38,14 @@ impl Default for Offers {
 
 /// A node's labels, with what it offers.
 pub(crate) fn labels(shared: &Shared) -> Labels {
-    let (offers, mut labels) = (&shared.config.offers, shared.config.labels.clone());
+    let mut labels = shared.config.labels.clone();
     labels.retain(|key, _| !key.starts_with(offer::PREFIX));
-    labels.extend(offers.volumes.iter().map(|(name, (_, read_only))| {
-        (
-            offer::volume(name),
-            if *read_only { "ro" } else { "rw" }.to_owned(),
-        )
-    }));
     labels.extend(
-        offers
-            .devices
-            .iter()
-            .map(|(name, files)| (offer::device(name), files.len().to_string())),
+        shared
+            .present
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone(),
     );
     labels.extend(
         crate::staging::volumes::list(&shared.config)
@@ -64,4 +60,54 @@ pub(crate) fn labels(shared: &Shared) -> Labels {
             .map(|_| (offer::GPUS.to_owned(), shared.gpus.all.len().to_string())),
     );
     labels
+}
+
+/// Whether it has any that can change by themselves.
+pub(crate) fn may_change(shared: &Shared) -> bool {
+    let offers = &shared.config.offers;
+    !offers.volumes.is_empty()
+        || !offers.devices.is_empty()
+        || offers.bucket.is_some()
+        || shared.gpus.all.len() > 1
+}
+
+/// Looks which of them hold now, and has a change told. Blocking, for as long as a network file system may.
+pub(crate) fn look(shared: &Shared) {
+    let offers = &shared.config.offers;
+    let volumes = offers.volumes.iter().filter(|(_, (path, _))| path.exists());
+    let mut now: Labels = volumes
+        .map(|(name, (_, read_only))| {
+            (
+                offer::volume(name),
+                if *read_only { "ro" } else { "rw" }.to_owned(),
+            )
+        })
+        .collect();
+    let devices = offers
+        .devices
+        .iter()
+        .filter(|(_, files)| files.iter().all(|file| file.exists()));
+    now.extend(devices.map(|(name, files)| (offer::device(name), files.len().to_string())));
+    now.extend(
+        shared
+            .gpus
+            .largest_piece()
+            .map(|piece| (offer::GPU_PIECE.to_owned(), piece.to_string())),
+    );
+    if offers.bucket.is_some() {
+        let how = if crate::outputs::is_behind(&shared.config) {
+            "behind"
+        } else {
+            offer::ALL_SENT
+        };
+        now.insert(offer::BUCKET.to_owned(), how.to_owned());
+    }
+    let mut before = shared
+        .present
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    if *before != now {
+        *before = now;
+        shared.offers_changed.notify_one();
+    }
 }

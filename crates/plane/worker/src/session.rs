@@ -94,6 +94,8 @@ pub(crate) struct Shared {
     pub(crate) channels: crate::channels::Channels,
     /// Told when its images or volumes have changed.
     pub(crate) offers_changed: tokio::sync::Notify,
+    /// The offers that held at the last look.
+    pub(crate) present: std::sync::Mutex<prism_types::Labels>,
     /// Tasks that wait or run here: their output is not at its end.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }
@@ -239,10 +241,11 @@ impl Worker {
             readers: crate::sandboxes::Readers::default(),
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
+            present: Default::default(),
             live: std::sync::Mutex::default(),
         });
-        let reports = Reports::new(shared.clone());
         let worker = Self {
+            reports: Reports::new(shared.clone()),
             shared,
             events,
             queue: Queue::default(),
@@ -252,7 +255,6 @@ impl Worker {
             unrecorded_failures: BTreeSet::new(),
             look_again: None,
             told: None,
-            reports,
             logs: kept_logs::KeptLogs::new(),
             restores: Restores::new(),
             staging,
@@ -268,6 +270,7 @@ impl Worker {
             meter,
             pressure: false,
         };
+        crate::offers::look(&worker.shared);
         worker
             .remove_leftovers(&observed)
             .map_err(|e| directory_error(&worker.shared.config.data_dir, e))?;
@@ -455,6 +458,7 @@ impl Worker {
         self.reports.repeat();
         self.keep_logs();
         self.count_volumes();
+        self.look_at_offers();
         self.remove_long_unknown();
         self.shared.channels.sweep();
         self.shared.table.sweep();

@@ -22,7 +22,10 @@ prismctl job submit --name waits --array 3 --gpu 1 -- 'echo /dev/nvidia?'
 same "$(prismctl run -- 'echo /dev/nvidia*')" '/dev/nvidia*'
 prismctl explain waits | grep -i gpu
 sb rm a; prismctl job wait waits
-same "$(prismctl job logs waits --all | uniq)" /dev/nvidia0"#,
+same "$(prismctl job logs waits --all | uniq)" /dev/nvidia0
+box d 0.5; sb rm b; prismctl job submit --name whole --gpu 1 -- true
+why() { prismctl explain whole | grep 'in one piece'; }; soon why
+sb rm c; prismctl job wait whole"#,
     );
 }
 

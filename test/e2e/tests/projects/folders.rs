@@ -97,3 +97,13 @@ printf '#!%s\nprint(7)\n' ~/scratch/env/bin/python > .venv/bin/tool; chmod +x .v
 same "$(prismctl run --project . -- .venv/bin/tool)" 7"#,
     );
 }
+
+#[test]
+fn a_server_that_joins_later_gets_the_projects() {
+    bash(
+        r#"server; echo of-the-project > a; prismctl job submit --project . --queue --gpu 60 -- cat a
+prismctl server join-token --role server > ~/token 2> ~/how
+XDG_CONFIG_HOME=~/second prismd --name=second $(grep -o -m1 -e '--join=[^ ]*' ~/how) --token-file ~/token --data-dir ~/data --api=127.0.0.1:0 --serf=127.0.0.1:0 &
+soon grep -rq of-the-project ~/data"#,
+    );
+}

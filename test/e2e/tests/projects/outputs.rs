@@ -43,7 +43,8 @@ fn a_bucket_has_them_when_their_node_is_lost() {
         r#"registry; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b PRISM_BUCKET=http://$at/bucket/team
 server; worker far; prismctl node cordon first
 job 'outputs: [a]' 'command: seq 2000000 > a'
-kill -9 $!
+ends 1 prismctl run - <<< '{job: bad, outputs: {paths: [a], on_failure: true}, command: "touch a; false"}'
+kill -9 $!; prismctl node rm far; prismctl job files bad
 prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
     );
 }

@@ -27,3 +27,20 @@ same "$(grep -rsl local-sesame-$$ .. /dev/shm/prism-*)" ""
 prismctl secret rm key; fails 'secret set' prismctl run --secret key -- true"#,
     );
 }
+
+#[test]
+fn secrets_and_volumes_are_their_namespaces_and_changes_are_audited() {
+    bash(
+        r#"registry; server; prismctl namespace create other
+token=$(prismctl token create other --role admin --namespace other)
+echo open-sesame | prismctl secret set key; prismctl volume create kept --size 1Mi
+other() { PRISM_TOKEN=$token PRISM_NAMESPACE=$1 "${@:2}"; }
+for namespace in other default; do
+    for words in 'secret rm key' 'volume rm kept' 'run --secret key -- true'; do fails namespace other $namespace prismctl $words; done
+    same "$(other $namespace prismctl secret ls | grep key; other $namespace prismctl volume ls | grep kept)" ""
+done
+prismctl secret rm key; prismctl volume rm kept; prismctl image pull $at/one; prismctl image rm $at/one
+prismctl events --kind audit -o json > said
+for op in secret_{set,remove} volume_{put,remove} image_{pull,remove}; do grep -q $op said; done"#,
+    );
+}

@@ -27,3 +27,21 @@ fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(s
 prismctl volume rm stays; left """#,
     );
 }
+
+#[test]
+fn a_folder_is_offered_while_it_is_there() {
+    bash(
+        r#"server --volume sets=sets; offered() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }
+offered ""; mkdir sets; soon offered sets; rmdir sets; soon offered """#,
+    );
+}
+
+#[test]
+fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
+    bash(
+        r#"server; worker far; prismctl node cordon far; prismctl volume create kept --size 1Mi --node far
+echo '{job: it, command: ls, volumes: [{name: kept}]}' | prismctl job submit -
+kill $!; prismctl node rm far 2>&1 | grep 'volumes: kept'
+fails 'volume kept' prismctl job wait it; fails 'is gone' prismctl job retry it"#,
+    );
+}

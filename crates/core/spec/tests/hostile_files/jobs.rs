@@ -156,7 +156,7 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "resources: 2",
-        &["resources", "a table of cpu, memory and disk"],
+        &["resources", "a table of cpu, memory, disk and gpu"],
     ),
     (
         "resources: {cpu: fast}",

@@ -44,6 +44,32 @@ pub(super) fn cancel(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     Ok(Reply::Ok)
 }
 
+/// A managed volume of a job, by the label that its node has for it.
+fn managed_volume(job: &Job, is_it: impl Fn(&str) -> bool) -> Option<&prism_types::Name> {
+    let mut all = job.spec.attached.volumes.iter();
+    all.find(|volume| {
+        volume
+            .managed
+            .as_ref()
+            .is_some_and(|key| is_it(&prism_types::offer::managed(key)))
+    })
+    .map(|volume| &volume.name)
+}
+
+/// Cancels the jobs that need a volume of a node that is removed.
+pub(super) fn leave_with(d: &mut Draft<'_>, node: &crate::NodeRecord) {
+    for job in d
+        .state
+        .jobs()
+        .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
+    {
+        if let Some(name) = managed_volume(job, |label| node.labels.contains_key(label)) {
+            let why = format!("its volume {name} went with the node {}", node.name);
+            settle::cancel(d, job.id(), Reason::Cancelled, why);
+        }
+    }
+}
+
 pub(super) fn pause(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     if job.record.state.is_final() {
@@ -95,6 +121,17 @@ pub(super) fn retry(
 ) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
     super::token::may_run(d, &known.spec)?;
+    let is_lost = |key: &str| {
+        !d.state
+            .nodes()
+            .any(|node| node.record.labels.contains_key(key))
+    };
+    if let Some(name) = managed_volume(known, is_lost) {
+        return Err(Rejection::new(
+            Reason::WrongState,
+            format!("its volume {name} is gone; submit it anew (prismctl run --new)"),
+        ));
+    }
     some_tasks::known(known, only.unwrap_or_default())?;
     let mut waiting_for = still_waiting(d, known)?;
     let later = waiting_for_it(d.state, id);

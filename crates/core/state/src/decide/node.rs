@@ -278,6 +278,7 @@ pub(super) fn remove(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> 
         ));
     }
     super::sandbox::leave_with(d, &node.record)?;
+    super::job::leave_with(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);
     d.changes.push(crate::Change::NodeRemoved(id));

@@ -18,6 +18,11 @@ use crate::outcome::add;
 use crate::session::Shared;
 use crate::staging::{kept, store};
 
+/// In place of a manifest's name, of a job that ran while there was no bucket.
+const ALL: &str = "all";
+/// An upload that takes longer is told to the cluster.
+const BEHIND: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// For tasks that end before their job is known again.
 #[derive(Serialize, Deserialize)]
 struct Rule {
@@ -30,6 +35,9 @@ struct Rule {
 pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Result<()> {
     if spec.project.outputs.paths.is_empty() {
         return Ok(());
+    }
+    if config.offers.bucket.is_none() {
+        replace(&unsent(config, job, ALL), b"")?;
     }
     let rule = Rule {
         namespace: spec.namespace.clone(),
@@ -142,22 +150,32 @@ fn send(config: &Config, job: JobId, name: &str) -> io::Result<()> {
     let Some(bucket) = config.offers.bucket.as_ref().filter(|_| mark.exists()) else {
         return Ok(());
     };
-    if dir.join(name).exists() {
-        for (sha256, _) in Manifest::parse(&fs::read(dir.join(name))?)
-            .map_err(io::Error::other)?
-            .files()
-        {
+    let names = match name {
+        ALL => entries(&dir)
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with(char::is_numeric) && name.ends_with(".json"))
+            .collect(),
+        _ if dir.join(name).exists() => vec![name.to_owned()],
+        _ if dir.exists() => return Ok(()),
+        _ => Vec::new(),
+    };
+    for name in names {
+        let manifest = Manifest::parse(&fs::read(dir.join(&name))?).map_err(io::Error::other)?;
+        for (sha256, _) in manifest.files() {
             bucket.put(
                 &format!("{job}/files/{sha256}"),
                 &dir.join("files").join(sha256),
             )?;
         }
         bucket.put(&format!("{job}/{name}"), &dir.join(name))?;
-    } else if dir.exists() {
-        return Ok(());
     }
     let _sent_twice_at_once = fs::remove_file(mark);
     Ok(())
+}
+
+pub(crate) fn is_behind(config: &Config) -> bool {
+    entries(&config.data_dir.join("unsent"))
+        .any(|(_, mark)| crate::staging::is_older(&mark, BEHIND))
 }
 
 /// Tries again what the bucket has not taken.
@@ -210,6 +228,7 @@ pub(crate) fn piece(config: &Config, job: JobId, piece: &Piece) -> io::Result<Ve
 }
 
 pub(crate) fn remove(config: &Config, job: JobId) -> io::Result<()> {
+    let _mostly_none = fs::remove_file(unsent(config, job, ALL));
     if let Some(rule) = rule(config, job) {
         store(config)
             .scope(rule.namespace.as_str())?

@@ -27,6 +27,8 @@ pub(super) struct KeptLogs {
     asked_all: Option<Instant>,
     /// Until the leader was asked once nobody knows whose they are, and nothing is trimmed.
     has_asked: bool,
+    /// With how often. Of any other the leader speaks because it has removed it.
+    unanswered: BTreeMap<Id, u32>,
 }
 
 impl KeptLogs {
@@ -38,6 +40,7 @@ impl KeptLogs {
             next: Instant::now() + COUNT,
             asked_all: None,
             has_asked: false,
+            unanswered: BTreeMap::new(),
         }
     }
 
@@ -121,13 +124,23 @@ impl Worker {
             .into_iter()
             .filter(|id| all || !logs.owners.contains_key(id));
         for ids in asked.collect::<Vec<Id>>().chunks(ASKED) {
+            for id in ids {
+                *logs.unanswered.entry(*id).or_default() += 1;
+            }
             self.reports.push(ToControl::LogsHeld(ids.to_vec()));
         }
     }
 
     pub(super) fn on_log_owners(&mut self, told: Vec<(Id, Option<Name>)>) {
         let (owners, mut gone) = (Arc::make_mut(&mut self.logs.owners), Vec::new());
+        let mut answers = BTreeMap::new();
         for (id, namespace) in told {
+            if let Some(times) = self.logs.unanswered.remove(&id) {
+                self.logs
+                    .unanswered
+                    .extend((times > 1).then(|| (id, times - 1)));
+                answers.insert(id, namespace.is_some());
+            }
             match namespace {
                 Some(namespace) => owners.insert(id, namespace),
                 None => {
@@ -136,7 +149,7 @@ impl Worker {
                 }
             };
         }
-        if gone.is_empty() {
+        if gone.is_empty() && answers.is_empty() {
             return;
         }
         let shared = self.shared.clone();
@@ -146,7 +159,12 @@ impl Worker {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // What stays has no owner now, so the next count asks about it again.
                 let _stays = std::fs::remove_dir_all(dir);
-                crate::staging::forget(&shared, id);
+                if !answers.contains_key(&id) {
+                    crate::staging::forget(&shared, id);
+                }
+            }
+            for (id, is_known) in answers {
+                crate::staging::on_answer(&shared, id, is_known || live.contains(&id));
             }
         });
     }

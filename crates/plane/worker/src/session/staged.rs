@@ -25,6 +25,7 @@ enum Stage {
 
 pub(super) enum News {
     Asked(Asked),
+    Looked,
     Staged(JobId, Result<Staged, String>),
     /// The volumes that hold too much, and how long counting took.
     Counted(BTreeMap<String, (u64, String)>, Duration),
@@ -36,6 +37,7 @@ pub(super) struct Staging {
     unready: BTreeSet<JobId>,
     asked: BTreeMap<u64, Asked>,
     last_asked: u64,
+    is_looking: bool,
     wants: mpsc::Receiver<Asked>,
     news: (mpsc::Sender<News>, mpsc::Receiver<News>),
     /// `None` while volumes are being counted.
@@ -53,6 +55,7 @@ impl Staging {
             unready: BTreeSet::new(),
             asked: BTreeMap::new(),
             last_asked: 0,
+            is_looking: false,
             wants,
             news: mpsc::channel(64),
             next_count: Some(Instant::now()),
@@ -107,6 +110,7 @@ impl Worker {
     pub(super) fn on_staging(&mut self, news: News) {
         let staging = &mut self.staging;
         match news {
+            News::Looked => staging.is_looking = false,
             News::Asked(asked) => {
                 staging.last_asked += 1;
                 self.reports
@@ -225,6 +229,16 @@ impl Worker {
                 .for_each(|key| all.entry(key.to_owned()).or_default().push(run.clone()));
         }
         all
+    }
+
+    pub(super) fn look_at_offers(&mut self) {
+        if !self.staging.is_looking && crate::offers::may_change(&self.shared) {
+            let shared = self.shared.clone();
+            self.staging.is_looking = self.staging.spawn(move || {
+                crate::offers::look(&shared);
+                News::Looked
+            });
+        }
     }
 
     pub(super) fn count_volumes(&mut self) {

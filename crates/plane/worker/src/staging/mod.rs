@@ -140,12 +140,32 @@ pub(crate) fn forget(shared: &Shared, owner: Id) {
 
 /// Whose things are kept. Not the newest: a volume is made before the leader knows its owner.
 pub(crate) fn owners(config: &Config) -> impl Iterator<Item = Id> {
-    let is_settled = |dir: &PathBuf| {
-        dir.metadata()
-            .and_then(|meta| meta.modified())
-            .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > Duration::from_secs(600)))
-    };
     entries(&config.data_dir.join("kept"))
-        .filter(move |(_, dir)| is_settled(dir))
+        .filter(|(_, dir)| is_older(dir, Duration::from_secs(600)))
         .filter_map(|(id, _)| id.parse().ok())
+}
+
+pub(crate) fn is_older(path: &std::path::Path, than: Duration) -> bool {
+    path.metadata()
+        .and_then(|meta| meta.modified())
+        .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > than))
+}
+
+/// The leader was asked about some work. One that was put back to an earlier state knows none of the newest, so what that has made stays for a week.
+pub(crate) fn on_answer(shared: &Shared, owner: Id, is_known: bool) {
+    const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+    let dir = kept(&shared.config, owner);
+    let since = dir.join("unknown");
+    let has_made = || {
+        dir.join("files").exists()
+            || shared.config.offers.bucket.is_some()
+            || volumes::has_written(&shared.config, owner)
+    };
+    if is_known || !dir.exists() {
+        let _mostly_none = std::fs::remove_file(since);
+    } else if !has_made() || is_older(&since, WEEK) {
+        forget(shared, owner);
+    } else if std::fs::File::create_new(since).is_ok() {
+        tracing::info!(%owner, "the leader does not know this work; its outputs and volumes stay for a week");
+    }
 }

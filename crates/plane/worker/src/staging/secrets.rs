@@ -56,7 +56,7 @@ pub(crate) fn keep_only(node: NodeId, is_wanted: impl Fn(Id) -> bool) {
 
 /// The values that a job or sandbox was given.
 pub(crate) fn values(config: &Config, owner: Id) -> Vec<Vec<u8>> {
-    entries(&dir(config, owner).join("values"))
+    entries(&dir(config, owner).join("given"))
         .flat_map(|(_, path)| fs::read(path))
         .collect()
 }
@@ -133,17 +133,7 @@ pub(super) fn stage(
         return Ok(());
     }
     let (config, dir) = (&shared.config, dir(&shared.config, owner));
-    private_dir(&dir)?;
-    let found = fs::symlink_metadata(&dir)?;
-    if !found.is_dir()
-        || found.uid() != rustix::process::geteuid().as_raw()
-        || found.mode() & 0o077 != 0
-    {
-        return Err(io::Error::other(format!(
-            "{} is not this account's alone",
-            dir.display()
-        )));
-    }
+    make_own(&dir)?;
     let mut settings = Settings {
         allow: attached.network.clone(),
         publish: attached.publish.clone(),
@@ -156,6 +146,12 @@ pub(super) fn stage(
             .ask(Want::Secret(owner, secret.name.clone()))?
             .into_bytes();
         replace(&dir.join("values").join(&secret.name), &value)?;
+        // For masking: tasks that run on may have an earlier value.
+        replace(
+            &dir.join("given")
+                .join(prism_content::sha256_of(&value[..])?.0),
+            &value,
+        )?;
         if let Some(at) = &secret.file {
             let path = dir.join("files").join(n.to_string());
             replace(&path, &value)?;
@@ -214,4 +210,20 @@ fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Resul
         )?;
     }
     Ok(layer)
+}
+
+/// Anybody can make a folder there first.
+fn make_own(dir: &std::path::Path) -> io::Result<()> {
+    private_dir(dir)?;
+    let found = fs::symlink_metadata(dir)?;
+    if !found.is_dir()
+        || found.uid() != rustix::process::geteuid().as_raw()
+        || found.mode() & 0o077 != 0
+    {
+        return Err(io::Error::other(format!(
+            "{} is not this account's alone",
+            dir.display()
+        )));
+    }
+    Ok(())
 }

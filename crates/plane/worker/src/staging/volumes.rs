@@ -73,6 +73,14 @@ pub(super) fn remove_owned(shared: &Shared, owner: Id) -> io::Result<()> {
         .try_for_each(|key| remove(shared, key))
 }
 
+/// Whether there is anything in a volume of some work's own.
+pub(super) fn has_written(config: &Config, owner: Id) -> bool {
+    let mut all = entries(&config.data_dir.join("volumes"));
+    all.any(|(key, dir)| {
+        owner_of(&key) == Some(owner) && entries(&dir.join("data")).next().is_some()
+    })
+}
+
 pub(crate) fn taken(shared: &Shared, key: &str) -> u64 {
     dir(&shared.config, key)
         .ok()

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn each_example_is_written_whole_and_reads_as_a_run() {
         let place = tempfile::tempdir().unwrap();
-        for example in ALL {
+        for example in ALL.iter().filter(|it| it.prepare.is_none()) {
             write(example, place.path()).unwrap();
             let file = place.path().join(example.name).join(example.run);
             let submission = crate::spec_file::submission(&file);

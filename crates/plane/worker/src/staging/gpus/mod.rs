@@ -24,6 +24,7 @@ struct Claim {
     files: Vec<PathBuf>,
     /// Of each, in thousandths.
     share: u32,
+    is_of_sandbox: bool,
     /// The directory of its node, which that has locked while it lives.
     node: PathBuf,
 }
@@ -98,6 +99,28 @@ impl Gpus {
             .map(<[_]>::to_vec)
     }
 
+    /// What one run could get once all tasks have ended, if the leader, which adds shares up, would give it more.
+    pub(crate) fn largest_piece(&self) -> Option<MilliGpu> {
+        let lasting = Vec::from_iter(self.claims().filter(|(_, claim)| claim.is_of_sandbox));
+        let taken = |gpu: &Gpu| {
+            lasting
+                .iter()
+                .filter(|(_, claim)| claim.files.contains(&gpu.file))
+                .map(|(_, claim)| claim.share)
+                .sum()
+        };
+        let free = || {
+            self.all
+                .iter()
+                .map(|gpu| MilliGpu::ONE.0.saturating_sub(taken(gpu)))
+        };
+        let piece = free()
+            .filter(|free| *free == MilliGpu::ONE.0)
+            .sum::<u32>()
+            .max(free().max()?);
+        (piece < free().sum()).then_some(MilliGpu(piece))
+    }
+
     /// Gives a launch its GPUs; false while there are none to give.
     pub(crate) fn give(&self, wanted: MilliGpu, launch: &mut Launch) -> io::Result<bool> {
         if wanted.is_none() {
@@ -112,6 +135,7 @@ impl Gpus {
         let claim = Claim {
             files: given.iter().map(|gpu| gpu.file.clone()).collect(),
             share: wanted.min(MilliGpu::ONE).0,
+            is_of_sandbox: launch.id.as_task().is_none(),
             node: self.node.clone(),
         };
         fs::write(

@@ -120,25 +120,27 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         ));
     }
     let Some(dir) = &args.dir else {
-        let mut table = Table::new([
-            ("task", Column::Right),
-            ("size", Column::Right),
-            ("path", Column::Whole),
-        ]);
-        files.iter().for_each(|(task, file)| {
-            table.row([task.to_string(), human::size(file.size), file.path.clone()])
-        });
-        let items = files.iter().map(|(task, file)| serde_json::json!({"task": task, "path": file.path, "size": file.size, "sha256": file.sha256}));
-        return out
-            .doc(
-                &serde_json::json!({"items": Vec::from_iter(items), "next": null}),
-                || table,
-            )
-            .map(|()| exit);
+        return show(&files, out).map(|()| exit);
     };
     fetch_all(server, (&job, task), &files, dir, out)
         .await
         .map(|()| exit)
+}
+
+fn show(files: &[(u32, &OutputFile)], out: &Out) -> Result<(), Failure> {
+    let mut table = Table::new([
+        ("task", Column::Right),
+        ("size", Column::Right),
+        ("path", Column::Whole),
+    ]);
+    files.iter().for_each(|(task, file)| {
+        table.row([task.to_string(), human::size(file.size), file.path.clone()])
+    });
+    let items = files.iter().map(|(task, file)| serde_json::json!({"task": task, "path": file.path, "size": file.size, "sha256": file.sha256}));
+    out.doc(
+        &serde_json::json!({"items": Vec::from_iter(items), "next": null}),
+        || table,
+    )
 }
 
 async fn fetch_all(

@@ -2,6 +2,7 @@
 
 use prism_api::Op;
 use prism_client::Ask;
+use prism_types::offer;
 use serde_json::Value;
 
 use crate::listing::pages;
@@ -41,6 +42,14 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
         if let Some(names) = names(server, ask, |item| item["node"] == node).await {
             out.note(&format!("only node {node} has {what}: {names}"));
         }
+    }
+    let is_managed = |item: &Value| item["node"] == node && !item["size"].is_null();
+    if let Some(names) = names(server, Ask::new(Op::VolumeList), is_managed).await {
+        out.note(&format!("only node {node} has these volumes: {names}"));
+    }
+    let known = server.ask(Ask::new(Op::NodeGet).at(node)).await;
+    if known.is_ok_and(|it| it["labels"][offer::BUCKET] != offer::ALL_SENT) {
+        out.note("`outputs` of its tasks that no bucket has go with it; keep them with: prismctl job files JOB -d DIR");
     }
 }
 

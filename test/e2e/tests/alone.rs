@@ -171,7 +171,10 @@ fn a_server_shows_tasks_its_folders_only_where_it_was_told_to() {
         shown.display()
     );
     let file = server.place.write("look.yaml", job);
-    server.place.ctl(&["job", "submit", &file]).expect(0);
+    server
+        .place
+        .ctl(&["job", "submit", "--queue", &file])
+        .expect(0);
     let why = server.place.ctl(&["explain", "look"]).expect(0).stdout;
     assert!(why.contains("--allow-plain"), "{why}");
 }

@@ -194,7 +194,7 @@ fn what_runs_once_at_a_time_waits_for_the_one_before() {
 fn what_cannot_run_is_warned_of_and_waiting_has_an_end() {
     let server = Server::start();
     let args = [
-        "job", "submit", "--name", "far", "--image", "none:1", "--", "true",
+        "job", "submit", "--queue", "--name", "far", "--image", "none:1", "--", "true",
     ];
     let said = server.ctl(&args).expect(0).stderr;
     assert!(said.contains("lacks the image none:1"), "{said}");

@@ -462,4 +462,6 @@ NodeLabel,
     PullList,
     /// `DELETE /images/{name}`
     ImageRemove,
+    /// What the name of an image means now.
+    ImageGet,
 }

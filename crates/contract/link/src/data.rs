@@ -98,6 +98,8 @@ pub enum Want {
     Secret(Id, String),
     /// Contents of a scope from another node; with the digest of an image, from one that has that.
     Content(String, Option<String>, ContentQuery),
+    /// That another node pulls the image of this job or sandbox.
+    Image(Id),
 }
 
 impl DataCall {

@@ -99,6 +99,10 @@ impl Control {
                     .secret_for(node, owner, &name)
                     .await
                     .map(DataAnswer::bytes),
+                Want::Image(owner) => control
+                    .pull_for(node, owner)
+                    .await
+                    .ok_or_else(|| "no other node can get it".to_owned()),
                 Want::Content(scope, image, query) => {
                     control.relay(node, scope, image, query).await
                 }
@@ -106,6 +110,35 @@ impl Control {
             drop(turn);
             control.tell(node, ToWorker::Given(number, answer));
         });
+    }
+
+    /// Those that ask registries for the others: a server, and a worker.
+    pub async fn pullers(&self) -> Vec<DataNode> {
+        let mut all = self.data_nodes().await;
+        all.dedup_by_key(|node| node.is_server);
+        all
+    }
+
+    async fn pull_for(&self, node: NodeId, owner: prism_types::Id) -> Option<DataAnswer> {
+        let image = |s: &prism_state::State| {
+            let of_job = s
+                .job(prism_types::JobId(owner))
+                .map(|job| &job.spec().image);
+            of_job
+                .or(s
+                    .sandbox(prism_types::SandboxId(owner))
+                    .map(|it| &it.spec.image))
+                .cloned()
+        };
+        let prism_spec::ImageRef::Named(name) = self.read(image).await? else {
+            return None;
+        };
+        for other in self.pullers().await.iter().filter(|other| other.id != node) {
+            if let Ok(done) = other.service.data(DataCall::Pull(name.clone())).await {
+                return Some(done);
+            }
+        }
+        None
     }
 
     async fn relay(
@@ -119,8 +152,9 @@ impl Control {
         others.retain(|node| node.id != to);
         if let Some(digest) = image {
             let sessions = self.sessions();
-            others.retain(|node| {
-                sessions.get(&node.id).is_some_and(|s| {
+            // One that has just got it may not have said so yet.
+            others.sort_by_cached_key(|node| {
+                !sessions.get(&node.id).is_some_and(|s| {
                     s.live
                         .facts
                         .images

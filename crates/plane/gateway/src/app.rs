@@ -330,6 +330,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::VolumeRemove => crate::volumes::remove(app, &ask).await,
         Op::ImagePull => crate::pulls::pull(app, &ask).await,
         Op::PullList => crate::pulls::list(app, &ask).await,
+        Op::ImageGet => crate::pulls::get(app, &ask).await,
         Op::ImageRemove => crate::pulls::remove(app, &ask).await,
         Op::ImageList => images::list(app, &ask).await,
     }

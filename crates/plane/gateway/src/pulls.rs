@@ -14,14 +14,10 @@ use crate::images::{NODE_WAIT, nodes};
 use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
-/// Nodes that are asked; a server may have no way to the registry.
-const ASKED_MAX: usize = 2;
-
 /// The name with its digest.
 pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String, NodeError> {
-    let (mut nodes, mut first) = (app.control.data_nodes().await, None);
-    nodes.dedup_by_key(|node| node.is_server);
-    for node in nodes.iter().take(ASKED_MAX) {
+    let mut first = None;
+    for node in app.control.pullers().await {
         match node
             .service
             .data(DataCall::Resolve(name.to_owned(), anew))
@@ -40,12 +36,55 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
     ))
 }
 
+/// What work that is submitted now would run on.
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let asked = ask.param("name")?;
+    let having = |s: &prism_state::State| {
+        let all = s
+            .nodes()
+            .map(|node| node.record())
+            .filter(|node| prism_state::has_image(&node.facts.images, asked));
+        all.map(|node| (node.id, node.name.to_string())).unzip()
+    };
+    let (ids, nodes): (Vec<_>, Vec<_>) = app.control.read(having).await;
+    let name = match ids.iter().find_map(|id| app.control.node(*id)) {
+        Some(node) => match node
+            .data(DataCall::Resolve(asked.to_owned(), false))
+            .await?
+        {
+            DataAnswer::Image(name) => name,
+            _ => asked.to_owned(),
+        },
+        None if ids.is_empty() => resolve(app, asked, false)
+            .await
+            .map_err(|e| Refusal::not_found(e.message))?,
+        None => asked.to_owned(),
+    };
+    answer::json(&ImageView { name, nodes })
+}
+
 pub(crate) async fn pull(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let body: ImagePull = ask.json()?;
     let nodes = nodes(app, body.node.as_deref()).await?;
     let name = resolve(app, &body.name, true).await?;
-    // The others get it from the first.
-    for turn in nodes[..1].chunks(1).chain(nodes[1..].chunks(4)) {
+    // The others get it from the first that can; if none can, each says why below.
+    for first in app
+        .control
+        .pullers()
+        .await
+        .iter()
+        .filter(|_| nodes.len() > 1)
+    {
+        if first
+            .service
+            .data(DataCall::Pull(name.clone()))
+            .await
+            .is_ok()
+        {
+            break;
+        }
+    }
+    for turn in nodes.chunks(4) {
         let pulls: Vec<_> = turn
             .iter()
             .map(|node| {

@@ -111,3 +111,14 @@ pub(crate) fn look(shared: &Shared) {
         shared.offers_changed.notify_one();
     }
 }
+
+/// [`offer::GPU_PIECE`], as of the last look.
+pub(crate) fn gpu_piece(shared: &Shared) -> Option<prism_types::MilliGpu> {
+    shared
+        .present
+        .lock()
+        .ok()?
+        .get(offer::GPU_PIECE)?
+        .parse()
+        .ok()
+}

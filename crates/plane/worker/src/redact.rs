@@ -15,6 +15,29 @@ const SHORTEST: usize = 6;
 #[derive(Default)]
 pub(crate) struct Redactor(Vec<Vec<u8>>);
 
+/// As JSON has a text, also in ASCII only, as Python shows it, and in a URL.
+fn escaped(text: &str) -> [String; 4] {
+    let quoted = serde_json::Value::from(text).to_string();
+    let json = &quoted[1..quoted.len() - 1];
+    let in_ascii = json.encode_utf16().map(|unit| match unit {
+        0..128 => char::from(unit as u8).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    });
+    let in_url =
+        text.bytes().map(
+            |byte| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+                true => char::from(byte).to_string(),
+                false => format!("%{byte:02X}"),
+            },
+        );
+    [
+        json.to_owned(),
+        in_ascii.collect(),
+        text.replace('\\', "\\\\"),
+        in_url.collect(),
+    ]
+}
+
 impl Redactor {
     pub(crate) fn of(config: &Config, job: JobId) -> Self {
         let values = crate::staging::secrets::values(config, job.0);
@@ -29,15 +52,12 @@ impl Redactor {
             .filter(|line| line.len() >= SHORTEST)
             .map(Vec::from)
             .collect();
-        let in_json: Vec<_> = all
-            .iter()
-            .filter_map(|line| serde_json::to_vec(str::from_utf8(line).ok()?).ok())
-            .collect();
-        all.extend(
-            in_json
-                .iter()
-                .map(|quoted| quoted[1..quoted.len() - 1].to_vec()),
-        );
+        let texts = all.iter().flat_map(|line| str::from_utf8(line));
+        all.extend(Vec::from_iter(
+            texts.flat_map(escaped).map(String::into_bytes),
+        ));
+        all.sort();
+        all.dedup();
         Self(all)
     }
 

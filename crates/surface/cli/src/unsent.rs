@@ -92,7 +92,7 @@ impl Origin {
                 .files
                 .iter()
                 .any(|f| f.path == path || is_within(&f.path));
-            (!is_sent).then_some((folder, name, path))
+            (!is_sent && !self.is_in_project(spec, &path)).then_some((folder, name, path))
         });
         let Some((beside, name, path)) = found else {
             return self.folder_of(spec, &wanted);
@@ -116,6 +116,16 @@ impl Origin {
             ));
         }
         Some(self.how_to_send(spec, beside, name, path))
+    }
+
+    fn is_in_project(&self, spec: &JobSpec, path: &str) -> bool {
+        let is_output = spec
+            .project
+            .outputs
+            .paths
+            .iter()
+            .any(|above| path.starts_with(&format!("{above}/")));
+        spec.has_project() && !is_output && crate::project::scan::has(&self.folder, path)
     }
 
     fn how_to_send(&self, spec: &JobSpec, beside: &str, name: &Wanted, path: String) -> String {
@@ -171,12 +181,13 @@ impl Origin {
             let is_sent = |sent: &str| Path::new(sent).starts_with(folder);
             !folder.is_empty()
                 && self.folder.join(folder).is_dir()
+                && !self.is_in_project(spec, folder)
                 && !spec.files.iter().any(|file| is_sent(&file.path))
                 && !volumes::shows(spec, &self.folder.join(folder).join("any"))
         })?;
         if spec.has_project() {
             return Some(format!(
-                "a project is without what .gitignore and .prismignore name; for a task that writes to {folder}: outputs: [{folder}]"
+                "a project is without what .gitignore and .prismignore name, and its `outputs` begin empty; for a task that writes to {folder}: outputs: [{folder}]"
             ));
         }
         Some(format!(

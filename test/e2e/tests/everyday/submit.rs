@@ -177,6 +177,6 @@ fn a_job_too_large_for_a_machine_that_is_closed_is_warned_of() {
     prism_e2e::Server::start().bash(
         r#"
 prismctl node cordon "$(prismctl node ls | awk 'NR == 2 { print $1 }')"
-prismctl job submit --cpu 999 -- true 2>&1 | grep 'has only .* (cordoned)'"#,
+prismctl job submit --queue --cpu 999 -- true 2>&1 | grep 'has only .* (cordoned)'"#,
     );
 }

@@ -67,3 +67,23 @@ prismctl image pull $at/two; fails 'snapshot uses it' prismctl image rm $at/one;
 sb create --snapshot saved; prismctl run --image $at/one -- sh -c :"#,
     );
 }
+
+#[test]
+fn the_login_of_the_server_does_for_a_worker() {
+    bash(
+        r#"registry; mkdir login; echo "{\"auths\": {\"$at\": {\"auth\": \"$(printf me:word | base64)\"}}}" > login/config.json
+DOCKER_CONFIG=$PWD/login server; worker far; prismctl node cordon first
+prismctl run --image $at/private -- sh -c :
+soon prismctl image rm $at/private; prismctl image pull $at/private"#,
+    );
+}
+
+#[test]
+fn a_sweep_is_not_extended_on_an_image_of_before() {
+    bash(
+        r#"registry; it() { echo "{sweep: it, image: '$at/one', command: 'echo \$WHICH', space: {x: $1}}" > it.yaml; prismctl run it.yaml; }
+it [1]; it [1,2] 2>&1 | grep kept
+touch ~/rebuilt; prismctl image pull $at/one; it [1,2,3]
+same "$(prismctl job logs it --all | uniq)" 'rebuilt True'"#,
+    );
+}

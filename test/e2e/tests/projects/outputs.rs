@@ -6,10 +6,10 @@ use crate::bash;
 fn equal_outputs_are_kept_once_and_come_in_ranges_after_a_restart() {
     bash(
         r#"server
-job 'array: 3' 'outputs: [out, "*.txt"]' 'command: mkdir out; seq 100000 > out/same; echo {index} > own.txt'
+job 'array: 3' 'outputs: [out, "{index}.txt"]' 'command: mkdir out; seq 100000 > out/same; echo {index} > {index}.txt'
 kill -9 $!; wait; server
 prismctl job files it -d got
-same "$(cat got/*/own.txt | xargs)" '0 1 2'; seq 100000 | cmp - got/2/out/same
+same "$(cat got/*/*.txt | xargs)" '0 1 2'; seq 100000 | cmp - got/2/out/same
 same "$(find $XDG_DATA_HOME -size 588895c -printf '%i\n' | sort -u | wc -l)" 1
 api=$(grep -o 'http://127[0-9.:]*' ~/first.log | tail -1); token=$(prismctl token create reader --role viewer)
 same "$(curl -sf -r 2-5 -H "Authorization: Bearer $token" "$api/api/v1/jobs/it/file?task=1&path=out/same" | xargs)" '2 3'"#,
@@ -43,7 +43,7 @@ fn a_bucket_has_them_when_their_node_is_lost() {
         r#"registry; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b PRISM_BUCKET=http://$at/bucket/team
 server; worker far; prismctl node cordon first
 job 'outputs: [a]' 'command: seq 2000000 > a'
-ends 1 prismctl run - <<< '{job: bad, outputs: {paths: [a], on_failure: true}, command: "touch a; false"}'
+echo '{job: bad, outputs: {paths: [a], on_failure: true}, command: "touch a; false"}' > bad.yaml; ends 1 prismctl run bad.yaml
 kill -9 $!; prismctl node rm far; prismctl job files bad
 prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
     );

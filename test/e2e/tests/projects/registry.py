@@ -19,6 +19,7 @@ def keep(kind, data):
 
 
 def image(name, arch):
+    name = "rebuilt" if os.path.exists("rebuilt") else name
     raw = io.BytesIO()
     with tarfile.open(fileobj=raw, mode="w") as tar:
         tar.add(shutil.which("busybox"), "bin/sh")

@@ -40,7 +40,7 @@ offered ""; mkdir sets; soon offered sets; rmdir sets; soon offered """#,
 fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
     bash(
         r#"server; worker far; prismctl node cordon far; prismctl volume create kept --size 1Mi --node far
-echo '{job: it, command: ls, volumes: [{name: kept}]}' | prismctl job submit -
+echo '{job: it, command: ls, volumes: [{name: kept}]}' > it.yaml; prismctl job submit it.yaml
 kill $!; prismctl node rm far 2>&1 | grep 'volumes: kept'
 fails 'volume kept' prismctl job wait it; fails 'is gone' prismctl job retry it"#,
     );

@@ -189,7 +189,7 @@ sb create --name box --snapshot base; same "$(inside 'find . -type f | wc -l')" 
 fn a_snapshot_stays_while_a_sandbox_waits_to_start_from_it() {
     with_box(
         r#"
-sb snapshot box --name base; sb create --name twin --snapshot base --memory 900Gi --no-wait
+sb snapshot box --name base; sb create --name twin --queue --snapshot base --memory 900Gi --no-wait
 fails 'yet to start' sb snapshot --rm base
 sb rm twin; sb snapshot --rm base
 "#,

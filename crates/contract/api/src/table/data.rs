@@ -142,6 +142,15 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .query(&[LIMIT, CURSOR])
     .answers(json::<Page<PullView>>()),
+    row(
+        Method::Get,
+        Op::ImageGet,
+        "/api/v1/images/{name}",
+        Noun::Images,
+        "a name with the digest that it means now, and the nodes that it is loaded on",
+    )
+    .role(Role::Submitter)
+    .answers(json::<ImageView>()),
     silent(row(
         Method::Delete,
         Op::ImageRemove,

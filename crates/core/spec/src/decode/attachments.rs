@@ -76,7 +76,7 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
         secret = SecretUse {
             name: c.need("name")?.text("a name", limits::PATH_MAX)?.to_owned(),
             env: field("env", variable)?,
-            file: field("file", volumes::place)?,
+            file: field("file", file)?,
             host: field("host", origin)?,
             header: field("header", header)?,
         };
@@ -103,6 +103,15 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
         (None, _) => {}
     }
     Ok(secret)
+}
+
+fn file(at: &str) -> Result<String, String> {
+    match at.strip_prefix("~/") {
+        Some(rest) => Err(format!(
+            "expected the whole path: /work/{rest} in a job, /root/{rest} in a sandbox"
+        )),
+        None => volumes::place(at),
+    }
 }
 
 fn variable(name: &str) -> Result<String, String> {

@@ -47,6 +47,7 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
             paths::clean(text.strip_prefix("/work/").unwrap_or(text)).map_err(|why| c.error(why))?
         }
     };
+    let path = with_wildcards(&path).map_err(|why| c.error(why))?;
     let whole = format!("{TASK_DIR}/{path}/");
     let mut places = attached
         .paths
@@ -57,6 +58,25 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
         Some(at) => Err(c.error(format!("{} is in the volume at {at}, which all tasks share and which keeps it: leave out one of them", quoted(&path)))),
         None => Ok(path),
     }
+}
+
+/// `model_{lr}.pt` as `model_*.pt`: a task has written only its own.
+fn with_wildcards(mut rest: &str) -> Result<String, &'static str> {
+    let mut path = String::new();
+    while let Some((before, (name, after))) = rest
+        .split_once('{')
+        .and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
+    {
+        if name.contains(',') {
+            return Err("a pattern has no {a,b}: list each of them");
+        }
+        path += before;
+        if !path.ends_with('*') {
+            path.push('*');
+        }
+        rest = after.trim_start_matches('*');
+    }
+    Ok(path + rest)
 }
 
 fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {

@@ -51,15 +51,51 @@ impl Descriptor {
     }
 
     fn platform(&self) -> Option<String> {
-        Some(format!(
-            "{}/{}",
-            self.platform["os"].as_str()?,
-            self.platform["architecture"].as_str()?
-        ))
+        platform(&self.platform)
     }
 }
 
+fn platform(of: &Value) -> Option<String> {
+    Some(format!(
+        "{}/{}",
+        of["os"].as_str()?,
+        of["architecture"].as_str()?
+    ))
+}
+
+fn own_platform() -> String {
+    format!(
+        "linux/{}",
+        std::env::consts::ARCH
+            .replace("x86_64", "amd64")
+            .replace("aarch64", "arm64")
+    )
+}
+
+fn foreign(its: &str) -> io::Error {
+    let ours = own_platform();
+    invalid(format!(
+        "it is for {its}, and the node is {ours} (docker build --platform {ours})"
+    ))
+}
+
 impl Document {
+    /// Refuses what is for another platform before its layers are fetched. A manifest says that in its settings.
+    pub(super) fn check_platform(&self, from: &Repository) -> io::Result<()> {
+        let settings = self
+            .config
+            .as_ref()
+            .filter(|config| prism_spec::is_digest(config.sha256()))
+            .and_then(|config| from.blob(config.sha256(), 0).ok());
+        let settings = settings.and_then(|body| {
+            serde_json::from_reader(io::BufReader::new(body.take(DOCUMENT_MAX))).ok()
+        });
+        match settings.as_ref().and_then(platform) {
+            Some(its) if its != own_platform() => Err(foreign(&its)),
+            _ => self.for_this_machine().map(drop),
+        }
+    }
+
     pub(super) fn parse(bytes: &[u8]) -> io::Result<Self> {
         let read = serde_json::from_slice(bytes)
             .ok()
@@ -71,12 +107,7 @@ impl Document {
 
     /// Of an index, the entry for this machine: that of the lowest variant.
     pub(super) fn for_this_machine(&self) -> io::Result<Option<&Descriptor>> {
-        let ours = format!(
-            "linux/{}",
-            std::env::consts::ARCH
-                .replace("x86_64", "amd64")
-                .replace("aarch64", "arm64")
-        );
+        let ours = own_platform();
         let fitting = self
             .manifests
             .iter()
@@ -92,10 +123,7 @@ impl Document {
                     .filter(|p| !p.contains("unknown"))
                     .take(8)
                     .collect();
-                Err(invalid(format!(
-                    "it is for {}, and the node is {ours}",
-                    others.join(", ")
-                )))
+                Err(foreign(&others.join(", ")))
             }
             found => Ok(found),
         }

@@ -65,9 +65,10 @@ impl ImageCache {
             .as_ref()
             .map_or(image.tag.clone(), |digest| format!("sha256:{digest}"));
         let (digest, bytes) = first_of(&self.registries.repositories(image), |repository| {
-            repository.manifest(&which)
+            let (digest, bytes) = repository.manifest(&which)?;
+            Document::parse(&bytes)?.check_platform(repository)?;
+            Ok((digest, bytes))
         })?;
-        Document::parse(&bytes)?.for_this_machine()?;
         self.scope.write(
             &[prism_spec::Piece::rest(&digest, bytes.len() as u64, 0)],
             &bytes,

@@ -272,7 +272,11 @@ impl Worker {
         self.stage_jobs();
         let jobs = &self.jobs;
         let lacks_gpu = |spec: &Arc<prism_spec::JobSpec>| {
-            spec.has_gpus() && self.shared.gpus.free_for(spec.resources.gpu).is_none()
+            let (gpus, wanted) = (&self.shared.gpus, spec.resources.gpu);
+            // What would wait for sandboxes is given back instead, once the leader is told why.
+            spec.has_gpus()
+                && gpus.free_for(wanted).is_none()
+                && crate::offers::gpu_piece(&self.shared).is_none_or(|piece| wanted <= piece)
         };
         let may = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);

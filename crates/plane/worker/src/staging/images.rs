@@ -24,7 +24,10 @@ fn cache(shared: &Shared) -> ImageCache {
 
 /// The name with its digest.
 pub(crate) fn resolve(shared: &Shared, name: &str, anew: bool) -> io::Result<String> {
-    let digest = cache(shared).resolve(&Reference::parse(name)?, anew)?;
+    let digest = match shared.files.image(name) {
+        Ok(here) if !anew => hex(&here),
+        _ => cache(shared).resolve(&Reference::parse(name)?, anew)?,
+    };
     Ok(format!(
         "{}@sha256:{digest}",
         name.split('@').next().unwrap_or(name)
@@ -119,6 +122,20 @@ fn found(shared: &Shared, image: &ImageRef) -> Option<ImageInfo> {
         ImageRef::Named(name) => shared.files.image(name).ok(),
         ImageRef::Host => None,
     }
+}
+
+/// A small file of an image, unless the way to it has a link: that would be followed on the host.
+pub(super) fn read(shared: &Shared, image: &ImageRef, path: &str) -> Option<Vec<u8>> {
+    let mut files = found(shared, image)?
+        .layers
+        .into_iter()
+        .flat_map(std::fs::canonicalize)
+        .map(|layer| layer.join(path));
+    let file = files.find(|file| file.canonicalize().is_ok_and(|real| real == *file))?;
+    file.metadata()
+        .ok()
+        .filter(|meta| meta.is_file() && meta.len() < 4 << 20)?;
+    std::fs::read(file).ok()
 }
 
 fn hex(image: &ImageInfo) -> String {

@@ -69,7 +69,15 @@ pub(crate) fn stage(
 ) -> Result<Staged, String> {
     let (config, mut staged) = (&shared.config, Staged::default());
     if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
-        images::pull(shared, name, Some(&kept(config, owner).join("image")))
+        let pull = || images::pull(shared, name, Some(&kept(config, owner).join("image")));
+        // Another node may have the login, or a way to the registry.
+        pull()
+            .or_else(|e| {
+                shared
+                    .wants
+                    .ask(prism_link::Want::Image(owner))
+                    .map_or(Err(e), |_| pull())
+            })
             .map_err(of(&format!("image {name}")))?;
     }
     volumes::stage(config, attached, &mut staged).map_err(of("volumes"))?;
@@ -83,7 +91,7 @@ pub(crate) fn stage(
             .layers
             .extend(files.iter().map(|file| device_layer(file)));
     }
-    secrets::stage(shared, owner, attached, &mut staged).map_err(of("secrets"))?;
+    secrets::stage(shared, owner, (image, attached), &mut staged).map_err(of("secrets"))?;
     Ok(staged)
 }
 

@@ -27,6 +27,7 @@ const ROOTS_VARIABLES: [&str; 7] = [
     "REQUESTS_CA_BUNDLE",
     "SSL_CERT_FILE",
 ];
+const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
 const IN_MEMORY: &str = "/dev/shm";
 
 fn prefix(node: NodeId) -> String {
@@ -126,7 +127,7 @@ fn file_mode(at: &str, value: &[u8]) -> u32 {
 pub(super) fn stage(
     shared: &Shared,
     owner: Id,
-    attached: &Attachments,
+    (image, attached): (&prism_spec::ImageRef, &Attachments),
     staged: &mut Staged,
 ) -> io::Result<()> {
     if attached.secrets.is_empty() && !attached.has_network() {
@@ -184,6 +185,8 @@ pub(super) fn stage(
         staged.layers.push(prism_runtime::network_layer(&dir));
         staged.show(files.resolver, "/etc/resolv.conf", true);
         if let Some(roots) = files.roots {
+            let own = super::images::read(shared, image, BUNDLE).unwrap_or_default();
+            io::Write::write_all(&mut fs::File::options().append(true).open(&roots)?, &own)?;
             staged
                 .layers
                 .push(as_system_roots(&roots, &super::kept(config, owner))?);
@@ -199,7 +202,7 @@ fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Resul
     let layer = kept
         .join("roots")
         .join(prism_content::sha256_of(&pem[..])?.0);
-    let file = layer.join("etc/ssl/certs/ca-certificates.crt");
+    let file = layer.join(BUNDLE);
     if !file.exists() {
         replace(&file, &pem)?;
     }

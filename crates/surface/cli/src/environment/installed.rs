@@ -58,6 +58,9 @@ pub fn shown_to_tasks(program: &Path) -> String {
     let top = program.ancestors().nth(2).filter(|top| {
         program.starts_with(top.join("bin")) && volumes.contains(&format!("{}:ro", top.display()))
     });
+    let top = top.filter(|top| !top.ends_with(".local")).or(program
+        .parent()
+        .filter(|bin| bin.ends_with("bin") && !program.is_symlink()));
     let field = top.map_or(String::new(), |top| {
         let name = if top.join("bin/python").exists() {
             "python"

@@ -101,7 +101,9 @@ fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
 
 /// Of a program that this shell does not have either.
 fn looked_for(spec: &JobSpec, message: &str) -> Option<String> {
-    let name = not_found(message).filter(|name| !name.contains(['/', ' ']))?;
+    let name = not_found(message).filter(|name| {
+        !name.contains(['/', ' ', '[']) && !["source", "pushd", "shopt", "declare"].contains(name)
+    })?;
     let path = spec
         .env
         .get("PATH")

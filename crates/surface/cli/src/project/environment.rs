@@ -142,20 +142,31 @@ fn installations(prefix: &Path) -> Vec<PathBuf> {
     links.chain(home).filter_map(top).collect()
 }
 
+fn chosen(
+    submission: &Submission,
+    directory: &Path,
+    project: Option<&Path>,
+) -> Result<Option<PathBuf>, String> {
+    const NOT_ON_IMAGE: &str = "python: an environment of this machine does not work on another `image`: leave out one of them";
+    let spec = &submission.spec;
+    let is_usual = spec.image == ImageRef::Host
+        && spec.isolation == IsolationSpec::Sandbox
+        && !spec.env.contains_key("PATH");
+    match submission.local.python.as_deref() {
+        Some("none" | "false") => Ok(None),
+        Some(_) if spec.image != ImageRef::Host => Err(NOT_ON_IMAGE.to_owned()),
+        Some(name) => named(name, directory).map(Some),
+        None => Ok(is_usual.then(|| active(submission, project)).flatten()),
+    }
+}
+
 /// Makes `local.environments` the absolute folders that tasks need, and sets the variables that lead to them.
 pub(super) fn find(
     submission: &mut Submission,
     directory: &Path,
     project: Option<&Path>,
 ) -> Result<(), String> {
-    let (spec, local) = (&submission.spec, &submission.local);
-    let python = match local.python.as_deref() {
-        Some("none" | "false") => None,
-        Some(_) if spec.image != ImageRef::Host => return Err("python: an environment of this machine does not work on another `image`: leave out one of them".to_owned()),
-        Some(name) => Some(named(name, directory)?),
-        None if spec.image == ImageRef::Host && spec.isolation == IsolationSpec::Sandbox && !spec.env.contains_key("PATH") => active(submission, project),
-        None => None,
-    };
+    let python = chosen(submission, directory, project)?;
     let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
     if let Some((prefix, given)) =
         python.and_then(|given| Some((given.canonicalize().ok()?, given)))
@@ -184,8 +195,26 @@ pub(super) fn find(
         );
         let searched = bring_editable(submission, &prefix, project, &mut folders)?;
         lists.extend(searched.into_iter().map(|folder| ("PYTHONPATH", folder)));
+        // It is read-only.
+        submission
+            .spec
+            .env
+            .entry("UV_NO_SYNC".to_owned())
+            .or_insert_with(|| "1".to_owned());
         lists.push(("PATH", prefix.join("bin")));
         folders.push(prefix);
+    }
+    let (spec, of_user) = (&submission.spec, with_home("~/.local"));
+    let is_usual = submission.local.python.is_none()
+        && spec.image == ImageRef::Host
+        && spec.isolation == IsolationSpec::Sandbox;
+    if is_usual
+        && project.is_some()
+        && lists.iter().all(|(name, _)| *name != "VIRTUAL_ENV")
+        && packages::sites(&of_user).next().is_some()
+    {
+        folders.extend(packages::sites(&of_user));
+        lists.push(("PYTHONUSERBASE", of_user));
     }
     for name in &submission.local.environments {
         let folder = directory
@@ -197,6 +226,13 @@ pub(super) fn find(
         lists.extend(leading_to(&folder));
         folders.push(folder);
     }
+    show(submission, folders);
+    prepend(submission, lists);
+    Ok(())
+}
+
+/// Those of these folders that tasks do not have anyway.
+fn show(submission: &mut Submission, mut folders: Vec<PathBuf>) {
     folders.sort();
     folders.dedup_by(|inner, outer| inner.starts_with(outer));
     folders.retain(|folder| {
@@ -216,8 +252,6 @@ pub(super) fn find(
         .iter()
         .map(|folder| folder.display().to_string())
         .collect();
-    prepend(submission, lists);
-    Ok(())
 }
 
 /// Editable packages are code, so tasks get them as they are now, like the project. Answers where Python is to look for them.
@@ -275,7 +309,8 @@ fn prepend(submission: &mut Submission, lists: Vec<(&str, PathBuf)>) {
             .get(name)
             .cloned()
             .or((name == "PATH").then(|| TASK_PATH.to_owned()));
-        let rest = rest.filter(|_| !matches!(name, "VIRTUAL_ENV" | "CONDA_PREFIX"));
+        let rest =
+            rest.filter(|_| !matches!(name, "VIRTUAL_ENV" | "CONDA_PREFIX" | "PYTHONUSERBASE"));
         submission.spec.env.insert(
             name.to_owned(),
             rest.map_or_else(
@@ -303,6 +338,12 @@ fn leading_to(folder: &Path) -> Vec<(&'static str, PathBuf)> {
             .ends_with("node_modules")
             .then(|| ("NODE_PATH", folder.to_owned())),
     );
+    if folder.ends_with("bin") {
+        lists.push(("PATH", folder.to_owned()));
+    }
+    if interpreter(folder).is_none() && packages::sites(folder).next().is_some() {
+        lists.push(("PYTHONUSERBASE", folder.to_owned()));
+    }
     if prism_content::entries(folder).any(|(_, package)| package.join("DESCRIPTION").exists()) {
         lists.push(("R_LIBS", folder.to_owned()));
     }

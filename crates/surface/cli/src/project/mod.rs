@@ -3,7 +3,7 @@
 pub mod environment;
 mod outputs;
 mod packages;
-mod scan;
+pub mod scan;
 pub mod upload;
 
 use std::path::Path;

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 /// What pip, conda, R, npm and Julia write of the packages that they install.
 const RECORDS: &[&str] = &[
     "lib/*/site-packages/*-info/RECORD",
+    "*-info/RECORD",
     "conda-meta/history",
     "*/DESCRIPTION",
     "*-library/*/*/DESCRIPTION",
@@ -23,6 +24,11 @@ fn matching(folder: &Path, pattern: &str) -> impl Iterator<Item = PathBuf> + use
         .into_iter()
         .flatten()
         .flatten()
+}
+
+/// Where the packages of Python lie beneath a prefix.
+pub(super) fn sites(prefix: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    matching(prefix, "lib/python*/site-packages")
 }
 
 /// Differs once a package was installed, replaced or removed.

@@ -238,6 +238,21 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
         .into_iter()
         .flatten(),
     );
+    let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
+    let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
+    let mut tracked = is_in_git
+        .then(|| tracked_though_ignored(root))
+        .flatten()
+        .unwrap_or_default();
+    tracked.retain(|path, _| {
+        !own_rules
+            .matched_path_or_any_parents(path, false)
+            .is_ignore()
+            && !skipped
+                .iter()
+                .any(|above| root.join(path).starts_with(above))
+            && !path.split('/').any(|part| LEFT_OUT.contains(&part))
+    });
     let is_wanted = move |entry: &ignore::DirEntry| {
         let is_environment = || {
             entry.file_type().is_some_and(|kind| kind.is_dir())
@@ -247,10 +262,9 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
         };
         !LEFT_OUT.iter().any(|name| entry.file_name() == *name)
             && !skipped.iter().any(|path| path == entry.path())
-            && !is_environment()
+            && (!is_environment() || own_rules.matched(entry.path(), true).is_whitelist())
             && !crate::verb::sweep::report::is_report(entry.path())
     };
-    let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
     let mut walker = WalkBuilder::new(root);
     walker
         .hidden(false)
@@ -259,5 +273,37 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
         .require_git(is_in_git)
         .add_custom_ignore_filename(".prismignore")
         .filter_entry(is_wanted);
-    walk(root, &walker)
+    tracked.extend(walk(root, &walker)?);
+    Ok(tracked)
+}
+
+/// `.gitignore` does not count for what git has: `data/` there is not meant for `src/data/load.py`.
+fn tracked_though_ignored(root: &Path) -> Option<Found> {
+    let mut git = std::process::Command::new("git");
+    git.args([
+        "-c",
+        "core.fsmonitor=",
+        "ls-files",
+        "-ciz",
+        "--exclude-standard",
+    ]);
+    let listed = git.current_dir(root).output().ok()?.stdout;
+    let file = |path: &str| {
+        let whole = root.join(path);
+        let meta = whole.metadata().ok().filter(Metadata::is_file)?;
+        (whole.canonicalize().ok()? == whole).then(|| (path.to_owned(), meta))
+    };
+    Some(
+        String::from_utf8_lossy(&listed)
+            .split('\0')
+            .filter_map(file)
+            .collect(),
+    )
+}
+
+/// Whether a project in this folder has a path.
+pub fn has(root: &Path, path: &str) -> bool {
+    root.canonicalize()
+        .and_then(|root| unignored(&root, Vec::new()))
+        .is_ok_and(|all| all.contains_key(path))
 }

@@ -114,6 +114,9 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
                 .next("prismctl node ls"),
         );
     }
+    if files.is_empty() && job.counts.failed == 0 {
+        return Err(absent("left no such files"));
+    }
     if files.is_empty() {
         return Err(absent(
             "left no such files; those of failed tasks are kept with `outputs: {paths: […], on_failure: true}`",
@@ -265,6 +268,16 @@ pub async fn of_run(
         format!("prism-outputs/{}-{id}", spec.name),
         spec.sweep().is_some_and(|sweep| sweep.objective.is_some()),
     );
+    // The best may be another once the sweep is extended.
+    let sweep = match best {
+        true => server
+            .ask(Ask::new(Op::SweepGet).at(id).query("summary", true))
+            .await
+            .ok(),
+        false => None,
+    };
+    let beam = sweep.and_then(|sweep| sweep["best"]["index"].as_u64());
+    let dir = beam.map_or(dir.clone(), |beam| format!("{dir}.{beam}"));
     match run(
         &FilesArgs {
             job: id.to_owned(),

@@ -41,6 +41,8 @@ pub const NO_TIME_LIMIT: &str = "--timeout is how long to wait for an answer of 
 pub const UNNAMED: &str = "command";
 /// Label by which `run` finds its runs again.
 pub const RUN_LABEL: &str = "prism-run-digest";
+/// The label with the digest that the name of a run's image had.
+pub const IMAGE_LABEL: &str = "prism-run-image";
 /// The same without its limits.
 pub const WORK_LABEL: &str = "prism-run-work";
 /// The folder of the machine beneath which a run may write, or `nowhere`.
@@ -391,6 +393,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         .filter(|(k, _)| {
             ![
                 RUN_LABEL,
+                IMAGE_LABEL,
                 WORK_LABEL,
                 WRITES_LABEL,
                 prism_spec::REVISION_LABEL,

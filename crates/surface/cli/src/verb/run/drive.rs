@@ -42,6 +42,8 @@ pub struct Drive<'a> {
     pub unseen: &'a dyn Fn(&str) -> bool,
     /// The jobs that it is to run after.
     pub upstream: super::after::Upstream,
+    /// The digest that the name of its image means now; [`Drive::start`] asks for it.
+    pub image: std::cell::OnceCell<String>,
 }
 
 impl Drive<'_> {
@@ -61,6 +63,7 @@ impl Drive<'_> {
             let make = Ask::new(Op::NamespacePut).at(namespace.as_str());
             self.server.ask(make).await?;
         }
+        self.ask_for_image().await;
         let ask = Ask::new(Op::JobList)
             .query("label", format!("{LABEL}={}", self.digest))
             .query("namespace", &self.submission.spec.namespace);
@@ -118,17 +121,40 @@ impl Drive<'_> {
         self.extend_or_submit(&runs, new, alone).await
     }
 
-    /// Whether a run is from before one of the jobs that this is to run after, so that its results are of other input.
+    /// Whether a run is from before one of the jobs that this is to run after, or from before its image, so that its results are of other input.
     fn is_outdated(&self, run: &JobView) -> bool {
-        self.upstream.is_later_than(run)
+        self.upstream.is_later_than(run) || self.has_other_image(run)
+    }
+
+    /// Where there is no answer, the submission tells why.
+    async fn ask_for_image(&self) {
+        if let prism_spec::ImageRef::Named(name) = &self.submission.spec.image
+            && let Ok(found) = self.server.ask(Ask::new(Op::ImageGet).at(name)).await
+            && let Some((_, digest)) = found["name"]
+                .as_str()
+                .and_then(|name| name.split_once("@sha256:"))
+        {
+            self.image.get_or_init(|| digest.to_owned());
+        }
+    }
+
+    fn has_other_image(&self, run: &JobView) -> bool {
+        run.labels
+            .get(job::IMAGE_LABEL)
+            .zip(self.image.get())
+            .is_some_and(|(its, now)| its != now)
     }
 
     /// The same; says so where that run would have gone on.
     fn note_outdated(&self, run: &JobView) -> bool {
         let is_outdated = self.is_outdated(run);
         if is_outdated && run.status != JobState::Completed {
+            let why = match self.has_other_image(run) {
+                true => "its image has changed",
+                false => "what it runs after has run again",
+            };
             self.out.note(&format!(
-                "starting anew: what it runs after has run again since {} {}",
+                "starting anew: {why} since {} {}",
                 self.noun(),
                 run.id
             ));
@@ -316,6 +342,13 @@ impl Drive<'_> {
         labels.insert(LABEL.to_owned(), self.digest.to_owned());
         labels
             .extend(limits::work_digest(self.submission).map(|work| (WORK_LABEL.to_owned(), work)));
+        if let Some(digest) = self
+            .image
+            .get()
+            .filter(|_| labels.len() < prism_spec::limits::LABELS_MAX)
+        {
+            labels.insert(job::IMAGE_LABEL.to_owned(), digest.clone());
+        }
         labels.extend(overtaken::label(&self.submission.spec, labels.len()));
         submission
     }

@@ -235,6 +235,7 @@ async fn on_server(
         out,
         often: Duration::from_millis(500),
         is_resumed: Cell::default(),
+        image: Default::default(),
         queue: args.what.attached.queue,
         unseen: &|id| home.is_watched(id),
         upstream: after::upstream(server, &submission.spec).await?,
@@ -340,8 +341,7 @@ async fn here(
     };
     let (was_unfinished, last) = (home.is_unfinished(), home.job());
     let unseen = |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
-    let offer = node.offer(home);
-    let server = node.server(out)?;
+    let (offer, server) = (node.offer(home), node.server(out)?);
     let origin = args.what.origin();
     let mut rest = Unprinted::default();
     let worked = interruptible(async {
@@ -357,6 +357,7 @@ async fn here(
             out,
             often: Duration::from_millis(150),
             is_resumed: Cell::default(),
+            image: Default::default(),
             queue: args.what.attached.queue,
             unseen: &unseen,
             upstream,

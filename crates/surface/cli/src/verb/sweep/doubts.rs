@@ -152,6 +152,11 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
         .iter()
         .filter(|name| all_alike || is_so(name));
     let names: Vec<&str> = names.map(String::as_str).collect();
+    if sweep.repeat.is_some() && names == [prism_spec::SEED] {
+        return Some(format!(
+            "{metric} is the same with every seed; does the program use PRISM_SEED or {{seed}}?"
+        ));
+    }
     (!names.is_empty()).then(|| format!(
         "{metric} is the same whatever {} is, and of equals the first is best; does the program get and use it ({{args}}, params.json)?",
         names.join(" or ")

@@ -7,13 +7,22 @@ use crate::Scale;
 use crate::shell::{Shell, timed};
 use crate::stats::{median, round};
 
-/// Without a bridge, which is quicker and leaves the machine's network alone.
-const DOCKER: &str = "dockerd -H $DOCKER_HOST --data-root ~/docker --exec-root ~/exec --pidfile ~/pid --bridge none --iptables=false --ip-forward=false";
+const DOCKER: &str =
+    "dockerd -H $DOCKER_HOST --data-root ~/docker --exec-root ~/exec --pidfile ~/pid";
 /// About what a slim image of Python has.
 const FILES: &str = "tar -ch --ignore-failed-read /bin/true $(ldd /bin/true | grep -o '/[^ ]*') /usr/lib/python3.* /usr/share/perl";
 
 pub fn run(scale: Scale) -> Result<Value> {
     let mut shell = Shell::new()?;
+    // Docker makes its bridge and its rules in a network of this bench's own.
+    shell.daemon(
+        "unshare --net sh -c 'ip link set lo up; ln -s /proc/$$/ns/net net; exec sleep infinity'",
+        "test -e net",
+    )?;
+    rustix::thread::move_into_link_name_space(
+        std::os::fd::AsFd::as_fd(&std::fs::File::open(shell.home().join("net"))?),
+        None,
+    )?;
     let at = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let settings = json!({"version": 0.1, "http": {"addr": at}, "storage": {"filesystem": {"rootdirectory": shell.home().join("registry")}}});
     std::fs::write(shell.home().join("registry.yml"), settings.to_string())?;
@@ -29,6 +38,8 @@ pub fn run(scale: Scale) -> Result<Value> {
     sides[0].args(["run", "--rm", &image, "/bin/true"]);
     sides[1].args(["run", "--image", &image, "--", "/bin/true"]);
     let (mut cold, mut warm) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    let (mut closed, mut without_network) = (shell.command("docker")?, Vec::new());
+    closed.args(["run", "--rm", "--network=none", &image, "/bin/true"]);
     for _ in 0..scale.pick(5, 1) {
         for (n, side) in sides.iter_mut().enumerate() {
             shell.time("sync")?;
@@ -37,12 +48,14 @@ pub fn run(scale: Scale) -> Result<Value> {
                 warm[n].push(timed(side)?);
             }
         }
+        without_network.push(timed(&mut closed)?);
         shell.time(&format!("docker rmi {image}; prismctl image rm {image}"))?;
     }
     let [cold, warm] = [cold, warm].map(|both| both.map(|times| median(times).as_secs_f64() * 1e3));
     Ok(json!({
         "image_bytes": shell.home().join("files.tar").metadata()?.len(), "quick": scale.quick,
         "cold_docker_ms": round(cold[0]), "cold_prism_ms": round(cold[1]), "cold_ratio": round(cold[1] / cold[0]),
+        "warm_docker_no_network_ms": round(median(without_network).as_secs_f64() * 1e3),
         "warm_docker_ms": round(warm[0]), "warm_prism_ms": round(warm[1]), "warm_speedup": round(warm[0] / warm[1]),
     }))
 }

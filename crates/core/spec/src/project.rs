@@ -59,6 +59,8 @@ pub struct Local {
     pub python: Option<String>,
     /// `environments`
     pub environments: Vec<String>,
+    /// Search paths, each with a folder that is to come first in it.
+    pub searched: Vec<(&'static str, String)>,
     /// The folder that each tree is read from, and what is in it.
     pub uploads: Vec<(String, Arc<Manifest>)>,
 }

@@ -41,12 +41,12 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
         ) {
             None if volume.managed.is_some() => {
                 return Some(format!(
-                    "lacks the managed volume {name} (if its node is gone for good, submit anew)"
+                    "lacks the managed volume {name} (prismctl volume ls names its node; if none, submit anew)"
                 ));
             }
             None => {
                 return Some(format!(
-                    "lacks the volume {name} (`volumes`: prismd --volume {name}=DIR offers one, prismctl volume create makes one)"
+                    "lacks the volume {name} (`volumes`: prismctl volume ls lists them, prismd --volume {name}=DIR offers one, prismctl volume create makes one)"
                 ));
             }
             Some(way) if way == "ro" && volume.read_only == Some(false) => {

@@ -107,18 +107,19 @@ pub(crate) async fn carry(
     builder
         .preserve_header_case(true)
         .auto_date_header(false)
-        .half_close(true)
         .header_read_timeout(None);
     let mut downstream = pin!(
         builder
             .serve_connection(TokioIo::new(run), service)
             .with_upgrades()
     );
-    let mut upstream = tokio::task::spawn_local(upstream.with_upgrades());
+    // It ends with this, so that a server sees a client give up.
+    let mut task = tokio::task::JoinSet::new();
+    task.spawn_local(upstream.with_upgrades());
     tokio::select! {
         biased;
         done = &mut downstream => done?,
-        _ = &mut upstream => {
+        _ = task.join_next() => {
             downstream.as_mut().graceful_shutdown();
             downstream.await?;
         }

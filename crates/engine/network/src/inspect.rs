@@ -13,6 +13,8 @@ use crate::{http, tcp};
 /// Most bytes before the protocol is known.
 const OPENING_MAX: usize = 64 << 10;
 
+const UNDECIDED: std::time::Duration = std::time::Duration::from_secs(5);
+
 #[derive(Debug, PartialEq)]
 enum Protocol {
     /// With the server's name; empty if it has none or cannot be read.
@@ -52,21 +54,31 @@ fn protocol(mut opening: &[u8]) -> Option<Protocol> {
                 return Some(Protocol::Http);
             }
             let is_binary = line.split(|byte| *byte == b' ').next()?.contains(&0);
-            (is_binary || line.ends_with(b"\n")).then_some(Protocol::Other)
+            let is_git = line.get(4..8) == Some(b"git-") && line.ends_with(b"\0");
+            (is_binary || is_git || line.ends_with(b"\n")).then_some(Protocol::Other)
         }
     }
+}
+
+/// Ends a connection in which no host can be read.
+fn unknown(relay: &Relay, route: &Route, what: &str) -> Fallible<()> {
+    relay
+        .policy
+        .note_refused(format!("{} ({what} needs its address listed)", route.to));
+    Ok(())
 }
 
 pub(crate) async fn carry(
     relay: &Relay,
     route: &Route,
     mut run: TcpStream,
-    mut server: TcpStream,
+    server: TcpStream,
 ) -> Fallible<()> {
     let (mut opening, mut greeting) = (Vec::with_capacity(4_096), [0]);
     let protocol = loop {
         tokio::select! {
             read = run.read_buf(&mut opening) => if read? == 0 { break Protocol::Other },
+            () = tokio::time::sleep(UNDECIDED), if !opening.is_empty() => return unknown(relay, route, "a protocol that may be HTTP"),
             _ = server.peek(&mut greeting) => break Protocol::Other,
         }
         match protocol(&opening) {
@@ -75,6 +87,19 @@ pub(crate) async fn carry(
             None => {}
         }
     };
+    if opening.starts_with(b"PRI * HTTP/2") {
+        return unknown(relay, route, "HTTP/2 without TLS");
+    }
+    carry_as(protocol, (relay, route), opening, run, server).await
+}
+
+async fn carry_as(
+    protocol: Protocol,
+    (relay, route): (&Relay, &Route),
+    opening: Vec<u8>,
+    run: TcpStream,
+    mut server: TcpStream,
+) -> Fallible<()> {
     let replayed = |opening: Vec<u8>, run: TcpStream| {
         let (from, to) = run.into_split();
         tokio::io::join(Cursor::new(opening).chain(from), to)
@@ -150,7 +175,12 @@ mod tests {
         for text in ["", "POST /a", "POST /\0", "\u{16}\u{3}"] {
             assert_eq!(protocol(text.as_bytes()), None, "{text:?}");
         }
-        for text in ["SSH-2.0-x\r\n", "*1\r\n", "\0\0\0\u{8}"] {
+        for text in [
+            "SSH-2.0-x\r\n",
+            "*1\r\n",
+            "0020git-upload-pack /a\0host=b\0",
+            "\0\0\0\u{8}",
+        ] {
             assert_eq!(protocol(text.as_bytes()), Some(Protocol::Other), "{text:?}");
         }
     }

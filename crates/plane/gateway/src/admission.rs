@@ -94,7 +94,17 @@ impl Work<'_> {
                 &volume.name,
                 (volume.size.is_some() && !volume.keep).then_some(self.id),
             );
-            let is_known = app.control.read(|s| volumes::find(s, &key).is_some()).await;
+            let known = app.control.read(|s| volumes::find(s, &key)).await;
+            if let Some(((node, has), wanted)) = known
+                .zip(volume.size)
+                .filter(|((_, has), wanted)| wanted > has)
+            {
+                app.control
+                    .read(|s| volumes::place(s, &[node], self.namespace, wanted.0 - has.0))
+                    .await?;
+                volumes::change(app, node, &key, Some(wanted)).await?;
+            }
+            let is_known = known.is_some();
             volume.managed = is_known.then(|| key.clone());
             new.push(volume.size.filter(|_| !is_known).map(|size| (key, size)));
         }

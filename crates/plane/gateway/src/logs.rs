@@ -120,7 +120,7 @@ impl Source {
     }
 
     async fn copy(&mut self, app: &App, mut chunk: Chunk, sink: &Sink) {
-        let mut is_recorded = false;
+        let (mut is_recorded, mut pause) = (false, Duration::from_micros(250));
         loop {
             let end = chunk.end;
             let empty = chunk.data.is_empty();
@@ -132,7 +132,11 @@ impl Source {
                 LogOf::Task(task) if end && self.follow && !is_recorded => {
                     match self.find_again(app, task, next > 0).await {
                         Ok(true) => is_recorded = true,
-                        Ok(false) => tokio::time::sleep(LOOK).await,
+                        Ok(false) => {
+                            let job = app.control.await_change(task.job.0);
+                            let _either = tokio::time::timeout(pause, job.change()).await;
+                            pause = (pause * 2).min(LOOK);
+                        }
                         Err(why) => return sink.break_off(&why).await,
                     }
                 }

@@ -94,6 +94,8 @@ pub(crate) struct Shared {
     pub(crate) channels: crate::channels::Channels,
     /// Told when its images or volumes have changed.
     pub(crate) offers_changed: tokio::sync::Notify,
+    /// Wakes those who follow the output of tasks.
+    pub(crate) task_ended: tokio::sync::Notify,
     /// The offers that held at the last look.
     pub(crate) present: std::sync::Mutex<prism_types::Labels>,
     /// Tasks that wait or run here: their output is not at its end.
@@ -221,8 +223,7 @@ impl Worker {
         })?;
         let spares = config.data_dir.join("spares");
         let spares = Spares::open(spares.clone()).map_err(|e| directory_error(&spares, e))?;
-        let _then_only_fullness_is_seen =
-            std::fs::File::create(config.data_dir.join(facts::WRITABLE));
+        let _then_untested = std::fs::File::create(config.data_dir.join(facts::WRITABLE));
         let meter = Meter::new(
             &config.data_dir,
             config.pressure_memory,
@@ -242,6 +243,7 @@ impl Worker {
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
             present: Default::default(),
+            task_ended: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
         });
         let worker = Self {

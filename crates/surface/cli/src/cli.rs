@@ -180,8 +180,17 @@ impl Cli {
     /// # Errors
     /// Help and version, and what is wrong with it, with the nearest right word.
     pub fn read(args: &[OsString]) -> Result<Self, clap::Error> {
-        crate::without_empty_variables(Self::command())
-            .try_get_matches_from(args)
+        // Describing every verb takes longer than a short task does. Help and errors are of the whole.
+        let only_run = || {
+            let run =
+                <crate::verb::run::RunArgs as clap::Args>::augment_args(clap::Command::new("run"));
+            <Globals as clap::Args>::augment_args(clap::Command::new("prismctl")).subcommand(run)
+        };
+        let read = |command| crate::without_empty_variables(command).try_get_matches_from(args);
+        args.get(1)
+            .filter(|verb| *verb == "run")
+            .and_then(|_| read(only_run()).ok())
+            .map_or_else(|| read(Self::command()), Ok)
             .and_then(|found| {
                 let mut cli: Self = clap::FromArgMatches::from_arg_matches(&found)?;
                 let is_flag = |id| found.value_source(id) == Some(ValueSource::CommandLine);

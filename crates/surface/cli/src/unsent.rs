@@ -236,13 +236,20 @@ struct Wanted {
 /// The names in a message that may be those of files, as paths beneath the working directory.
 fn names(message: &str) -> Vec<Wanted> {
     let mut found = Vec::new();
+    let mut dotted = String::new();
     if let Some(rest) = message.split("No module named ").nth(1) {
         let name = rest.trim_start_matches(['\'', '"']);
+        dotted = name
+            .split(ends_path)
+            .next()
+            .unwrap_or_default()
+            .replace('.', "/");
         let name = name
             .split(|c: char| !(c.is_alphanumeric() || c == '_'))
             .next();
         found.extend(name.map(|name| (name, true)));
     }
+    found.extend(dotted.contains('/').then_some((&*dotted, true)));
     let quoted = message.split(['\'', '"', '‘', '’', '`']).skip(1).step_by(2);
     // `cat: data: No such file or directory`
     let parts = message.split([':', ';', '\n']).map(str::trim);

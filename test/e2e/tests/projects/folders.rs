@@ -116,3 +116,13 @@ echo 'import own; print(own.n)' > src/data/load.py; git init -q; git add .; echo
 same "$(PATH=${0%/*}:/usr/bin prismctl run --project . -- 'python3 src/data/load.py; ls' | xargs)" '7 src'"#,
     );
 }
+
+#[test]
+fn a_script_finds_the_modules_that_it_finds_by_hand_or_is_refused() {
+    bash(
+        r#"mkdir -p scripts src/lib/data; echo 'import lib.data.load' > scripts/a.py; echo 'print(7)' > src/lib/data/load.py
+(cd src/lib; git init -q; git add .; echo data > .gitignore)
+same "$(prismctl run --project . --env PYTHONPATH=$PWD/src scripts/a.py)" 7
+cd scripts; fails 'the script is scripts/a.py' prismctl run --project .. a.py"#,
+    );
+}

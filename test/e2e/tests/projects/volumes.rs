@@ -24,6 +24,7 @@ prismctl job rm it
 left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
 same "$(job 'volumes: [{name: stays}]' 'command: cat stays/a')" 1
 fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'
+job 'volumes: [{name: stays, size: 300Mi, keep: true}]' 'command: ls'; prismctl volume ls | grep 300Mi
 prismctl volume rm stays; left """#,
     );
 }
@@ -43,5 +44,15 @@ fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
 echo '{job: it, command: ls, volumes: [{name: kept}]}' > it.yaml; prismctl job submit it.yaml
 kill $!; prismctl node rm far 2>&1 | grep 'volumes: kept'
 fails 'volume kept' prismctl job wait it; fails 'is gone' prismctl job retry it"#,
+    );
+}
+
+#[test]
+fn another_user_inside_takes_over_no_file_of_the_machine() {
+    bash(
+        r#"mkdir sets; touch sets/a; server --volume sets=sets
+echo '{sandbox: box, volumes: [{name: sets}]}' > box.yaml; sb create box.yaml
+sb exec -u user box -- true || test $UID != 0
+same "$(stat -c %u sets sets/a | uniq)" $UID"#,
     );
 }

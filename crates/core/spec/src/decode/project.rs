@@ -117,6 +117,6 @@ pub(super) fn local(top: &Cursor<'_>) -> Result<Local, SpecError> {
         project: top.get("project").map(|c| folder(&c)).transpose()?,
         python: top.get("python").map(|c| folder(&c)).transpose()?,
         environments: each(top, "environments", folder)?,
-        uploads: Vec::new(),
+        ..Local::default()
     })
 }

@@ -96,3 +96,25 @@ impl Devices {
         )
     }
 }
+
+/// A `/proc` that has these flags but for the folders of processes, which can be written to.
+pub fn mount_proc(at: &Path, read_only: libc::c_ulong) -> io::Result<()> {
+    mounts::mount("proc", at, "proc", read_only & !libc::MS_RDONLY, "")?;
+    for entry in fs::read_dir(at)? {
+        let entry = entry?;
+        let (path, meta) = (entry.path(), entry.metadata()?);
+        let is_process =
+            meta.is_symlink() || entry.file_name().as_encoded_bytes()[0].is_ascii_digit();
+        if !is_process && (meta.is_dir() || meta.mode() & 0o222 != 0) {
+            mounts::mount(&path.to_string_lossy(), &path, "", libc::MS_BIND, "")?;
+            mounts::mount(
+                "none",
+                &path,
+                "",
+                read_only | libc::MS_REMOUNT | libc::MS_BIND,
+                "",
+            )?;
+        }
+    }
+    Ok(())
+}

@@ -110,7 +110,7 @@ pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &So
         sys.attach(&Path::new(MERGED).join("sys"))
             .step("mount /sys")?;
     }
-    proc_dir(ctx)?;
+    proc_dir(ctx, launch)?;
     dev(launch)?;
     shared_memory(place, launch)?;
     volumes::show(&sources.volumes, Path::new(MERGED))
@@ -297,14 +297,22 @@ fn relocate(from: &str, to: &str) -> Step<()> {
 
 /// A `/proc` of the sandbox's own processes, read-only, without what tells of the host. In a container that covers parts of its own
 /// the kernel allows no other, so it is that one.
-fn proc_dir(ctx: &Context<'_>) -> Step<()> {
+fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> Step<()> {
     real_directory("proc")?;
     if ctx.template.shares_proc {
         return relocate("/proc", &format!("{MERGED}/proc"));
     }
     let at = Path::new(MERGED).join("proc");
     let flags = NO_POWERS | libc::MS_NOEXEC | libc::MS_RDONLY;
-    mounts::mount("proc", &at, "proc", flags, "").step("mount /proc")?;
+    // CUDA names its threads through their files, and does not start if it cannot.
+    if launch
+        .devices()
+        .any(|file| file == Path::new("/dev/nvidiactl"))
+    {
+        devices::mount_proc(&at, flags).step("mount /proc")?;
+    } else {
+        mounts::mount("proc", &at, "proc", flags, "").step("mount /proc")?;
+    }
     for (name, is_dir) in &ctx.template.masked {
         let over = if *is_dir { "../empty" } else { "../dev/null" };
         mounts::mount(over, &at.join(name), "", libc::MS_BIND, "")

@@ -129,11 +129,24 @@ impl User {
 
     /// What was copied into a folder before any user came is root's for want of another.
     fn take_over(&self, top: &Path) {
+        // What is in a volume is the machine's.
+        let is_mounted = |path: &Path| {
+            use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+            statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+                .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+        };
+        if top
+            .ancestors()
+            .any(|above| above.parent().is_some() && is_mounted(above))
+        {
+            return;
+        }
         let mut folders = vec![top.to_owned()];
         while let Some(folder) = folders.pop() {
             let _ = lchown(&folder, Some(self.uid), Some(self.gid));
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 match entry.metadata() {
+                    _ if is_mounted(&entry.path()) => {}
                     Ok(meta) if meta.uid() == 0 && meta.is_dir() => folders.push(entry.path()),
                     Ok(meta) if meta.uid() == 0 => {
                         let _ = lchown(entry.path(), Some(self.uid), Some(self.gid));

@@ -132,6 +132,7 @@ impl Service {
         let deadline = wait.map(|w| Instant::now() + w);
         let mut pause = LOOK.0;
         loop {
+            let task_ended = self.shared.task_ended.notified();
             // First whether it is over, then what there is: the other way round the last bytes could be missed.
             let LogSource { dir, over, ended } = self.log_source(of, stream)?;
             if over.is_some_and(|length| length != u64::MAX && offset >= length) {
@@ -155,11 +156,9 @@ impl Service {
                 _ => None,
             };
             let read = move || {
-                let redactor = job
-                    .map(|job| Redactor::of(&shared.config, job))
-                    .unwrap_or_default();
+                let redactor = job.map(|job| Redactor::of(&shared.config, job));
                 read_at(
-                    &redactor,
+                    &redactor.unwrap_or_default(),
                     &dir,
                     stream,
                     (offset, max),
@@ -193,6 +192,7 @@ impl Service {
                         Some(()) = async { watch.as_mut()?.changed().await } => {}
                     }
                 }
+                None if hurries.is_some() => drop(tokio::time::timeout(look, task_ended).await),
                 None => tokio::time::sleep(look).await,
             }
             pause = (pause * 2).min(LOOK.1);

@@ -326,6 +326,7 @@ impl Reports {
                         live.remove(&outcome.task);
                     }
                     drop(live);
+                    self.shared.task_ended.notify_waiters();
                     self.finished.extend(outcomes);
                 }
                 Collected::Metrics(mut metrics) => {

@@ -41,6 +41,16 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
             "a task has none of this machine's devices, such as {device}: run it with --isolation none, or give it one with --gpu 1 or --device"
         ));
     }
+    if spec.has_project() && said(&["not a git repository", "InvalidGitRepositoryError"]) {
+        out.note("a project is without .git: name that in `files`, or pass the commit with --env");
+    }
+    if spec.has_project()
+        && said(&[NO_MODULE])
+        && std::env::var_os("PYTHONPATH").is_some()
+        && !spec.env.contains_key("PYTHONPATH")
+    {
+        return out.note("this shell has a PYTHONPATH: pass it on with --env PYTHONPATH");
+    }
     if spec.image != ImageRef::Host {
         return;
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR, TASK_PATH};
+use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR};
 
 use super::{add_tree, packages, scan};
 use crate::volumes::with_home;
@@ -160,7 +160,7 @@ fn chosen(
     }
 }
 
-/// Makes `local.environments` the absolute folders that tasks need, and sets the variables that lead to them.
+/// Makes `local.environments` the absolute folders that tasks need, and `local.searched` the variables that lead to them.
 pub(super) fn find(
     submission: &mut Submission,
     directory: &Path,
@@ -204,17 +204,8 @@ pub(super) fn find(
         lists.push(("PATH", prefix.join("bin")));
         folders.push(prefix);
     }
-    let (spec, of_user) = (&submission.spec, with_home("~/.local"));
-    let is_usual = submission.local.python.is_none()
-        && spec.image == ImageRef::Host
-        && spec.isolation == IsolationSpec::Sandbox;
-    if is_usual
-        && project.is_some()
-        && lists.iter().all(|(name, _)| *name != "VIRTUAL_ENV")
-        && packages::sites(&of_user).next().is_some()
-    {
-        folders.extend(packages::sites(&of_user));
-        lists.push(("PYTHONUSERBASE", of_user));
+    if project.is_some() && lists.iter().all(|(name, _)| *name != "VIRTUAL_ENV") {
+        lists.extend(bring_of_user(submission, project, &mut folders)?);
     }
     for name in &submission.local.environments {
         let folder = directory
@@ -227,7 +218,10 @@ pub(super) fn find(
         folders.push(folder);
     }
     show(submission, folders);
-    prepend(submission, lists);
+    submission.local.searched = lists
+        .into_iter()
+        .map(|(name, folder)| (name, folder.display().to_string()))
+        .collect();
     Ok(())
 }
 
@@ -254,6 +248,29 @@ fn show(submission: &mut Submission, mut folders: Vec<PathBuf>) {
         .collect();
 }
 
+/// What `pip install --user` has brought; answers the variables that lead to it.
+fn bring_of_user(
+    submission: &mut Submission,
+    project: Option<&Path>,
+    folders: &mut Vec<PathBuf>,
+) -> Result<Vec<(&'static str, PathBuf)>, String> {
+    let (spec, base) = (&submission.spec, with_home("~/.local"));
+    let is_usual = submission.local.python.is_none()
+        && spec.image == ImageRef::Host
+        && spec.isolation == IsolationSpec::Sandbox;
+    if !is_usual || packages::sites(&base).next().is_none() {
+        return Ok(Vec::new());
+    }
+    let bin = Some(base.join("bin")).filter(|bin| bin.is_dir());
+    folders.extend(packages::sites(&base).chain(bin.clone()));
+    let searched = bring_editable(submission, &base, project, folders)?;
+    let lists = searched.into_iter().map(|folder| ("PYTHONPATH", folder));
+    Ok(lists
+        .chain(bin.map(|bin| ("PATH", bin)))
+        .chain([("PYTHONUSERBASE", base)])
+        .collect())
+}
+
 /// Editable packages are code, so tasks get them as they are now, like the project. Answers where Python is to look for them.
 fn bring_editable(
     submission: &mut Submission,
@@ -262,7 +279,8 @@ fn bring_editable(
     folders: &mut Vec<PathBuf>,
 ) -> Result<Vec<PathBuf>, String> {
     let (all, mut searched) = (packages::editable(prefix), Vec::new());
-    for (n, packages::Editable { folder, package }) in all.iter().enumerate() {
+    for packages::Editable { folder, package } in &all {
+        let n = submission.spec.project.trees.len();
         let spec = &submission.spec;
         if let Some(within) = project
             .and_then(|root| folder.strip_prefix(root).ok())
@@ -298,27 +316,6 @@ fn bring_editable(
         }
     }
     Ok(searched)
-}
-
-/// Puts folders at the front of search paths.
-fn prepend(submission: &mut Submission, lists: Vec<(&str, PathBuf)>) {
-    for (name, first) in lists.into_iter().rev() {
-        let rest = submission
-            .spec
-            .env
-            .get(name)
-            .cloned()
-            .or((name == "PATH").then(|| TASK_PATH.to_owned()));
-        let rest =
-            rest.filter(|_| !matches!(name, "VIRTUAL_ENV" | "CONDA_PREFIX" | "PYTHONUSERBASE"));
-        submission.spec.env.insert(
-            name.to_owned(),
-            rest.map_or_else(
-                || first.display().to_string(),
-                |rest| format!("{}:{rest}", first.display()),
-            ),
-        );
-    }
 }
 
 /// The search paths in which a folder belongs, by what it holds.

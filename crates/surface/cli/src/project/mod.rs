@@ -4,12 +4,13 @@ pub mod environment;
 mod outputs;
 mod packages;
 pub mod scan;
+pub mod search_paths;
 pub mod upload;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use prism_spec::{Manifest, ManifestEntry, Submission, TASK_DIR};
+use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission, TASK_DIR};
 
 const OWN_PARAMS: &str = "project: each beam gets its point as params.json, in the place of yours: rename that file, or name it in .prismignore if that is what you want";
 
@@ -73,6 +74,8 @@ pub fn read(
     };
     let root = submission.local.project.as_ref().map(folder).transpose()?;
     environment::find(submission, directory, root.as_deref())?;
+    submission.local.project = root.as_ref().map(|root| root.display().to_string());
+    search_paths::adapt(submission, |_| true);
     if !files.is_empty() {
         add_tree(
             submission,
@@ -82,6 +85,7 @@ pub fn read(
         );
     }
     let Some(root) = root else { return Ok(()) };
+    refuse_moved_script(&submission.spec, directory, &root)?;
     let spec = &submission.spec;
     let places = spec
         .volume_places()
@@ -127,5 +131,32 @@ pub fn read(
     }
     outputs::prepare(&root, outputs, &mut manifest);
     add_tree(submission, &root, manifest, TASK_DIR);
+    Ok(())
+}
+
+/// A script of the project that would run at another place in it would import other modules.
+fn refuse_moved_script(spec: &JobSpec, directory: &Path, root: &Path) -> Result<(), String> {
+    let is_run = |file: &&prism_spec::FileSpec| {
+        let is_script = file.mode & 0o100 != 0
+            || [".py", ".sh", ".R", ".js"]
+                .iter()
+                .any(|ending| file.path.ends_with(ending));
+        is_script
+            && crate::habits::texts(spec).any(|word| word.trim_start_matches("./") == file.path)
+    };
+    let directory = directory.join(".").canonicalize().unwrap_or_default();
+    for file in spec.files.iter().filter(is_run) {
+        let whole = directory.join(&file.path);
+        if let Ok(within) = whole.strip_prefix(root)
+            && within != Path::new(&file.path)
+            && whole.exists()
+        {
+            return Err(format!(
+                "project: tasks begin in {}, where the script is {}: run it from there, or name it so in a `command`",
+                root.display(),
+                within.display()
+            ));
+        }
+    }
     Ok(())
 }

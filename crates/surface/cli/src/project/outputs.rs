@@ -52,6 +52,11 @@ pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) 
                 Err(at) => manifest.entries.insert(at, folder(path)),
             }
         }
+        if prism_content::entries(&root.join(output)).any(|(name, _)| name.ends_with(".py")) {
+            super::note(&format!(
+                "{output} begins empty, without its code: name a pattern in `outputs`, such as {output}/*.pt"
+            ));
+        }
         let pattern = glob::Pattern::new(output).unwrap_or_default();
         let is_it = |path: &&String| {
             Path::new(path)

@@ -240,19 +240,14 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
     );
     let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
     let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
-    let mut tracked = is_in_git
-        .then(|| tracked_though_ignored(root))
-        .flatten()
-        .unwrap_or_default();
-    tracked.retain(|path, _| {
-        !own_rules
-            .matched_path_or_any_parents(path, false)
-            .is_ignore()
-            && !skipped
+    let (rules, left_out) = (own_rules.clone(), skipped.clone());
+    let stays = |(path, _): &(String, Metadata)| {
+        !rules.matched_path_or_any_parents(path, false).is_ignore()
+            && !left_out
                 .iter()
                 .any(|above| root.join(path).starts_with(above))
             && !path.split('/').any(|part| LEFT_OUT.contains(&part))
-    });
+    };
     let is_wanted = move |entry: &ignore::DirEntry| {
         let is_environment = || {
             entry.file_type().is_some_and(|kind| kind.is_dir())
@@ -273,8 +268,25 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
         .require_git(is_in_git)
         .add_custom_ignore_filename(".prismignore")
         .filter_entry(is_wanted);
-    tracked.extend(walk(root, &walker)?);
-    Ok(tracked)
+    let mut found = walk(root, &walker)?;
+    let inner = found
+        .iter()
+        .filter(|(path, meta)| meta.is_dir() && root.join(path).join(".git").exists());
+    for above in Vec::from_iter(
+        inner
+            .map(|(path, _)| format!("{path}/"))
+            .chain(is_in_git.then(String::new)),
+    ) {
+        let tracked = tracked_though_ignored(&root.join(&above))
+            .into_iter()
+            .flatten();
+        found.extend(
+            tracked
+                .map(|(path, meta)| (format!("{above}{path}"), meta))
+                .filter(stays),
+        );
+    }
+    Ok(found)
 }
 
 /// `.gitignore` does not count for what git has: `data/` there is not meant for `src/data/load.py`.

@@ -115,6 +115,9 @@ impl WhatArgs {
             read => read?,
         };
         self.lay_over(&mut submission.spec)?;
+        crate::project::search_paths::adapt(&mut submission, |name| {
+            self.env.iter().any(|(given, _)| given == name)
+        });
         if let Some(why) = crate::habits::system::refusal(&submission.spec) {
             return Err(Failure::usage(why));
         }

@@ -20,6 +20,9 @@ use crate::verb::job::{self, Follow, RUN_LABEL as LABEL, WORK_LABEL};
 /// Runs of one file that are looked at.
 const RUNS_MAX: u32 = 10_000;
 
+/// Of the very same; an earlier one among them that is not over is told of.
+const LAST_RUNS: u32 = 10;
+
 /// A run on a server, which may be the embedded one.
 pub struct Drive<'a> {
     /// Whether it may wait for a machine that can run it.
@@ -67,7 +70,7 @@ impl Drive<'_> {
         let ask = Ask::new(Op::JobList)
             .query("label", format!("{LABEL}={}", self.digest))
             .query("namespace", &self.submission.spec.namespace);
-        let list = pages(self.server, &ask, RUNS_MAX).await?;
+        let list = pages(self.server, &ask, LAST_RUNS).await?;
         let runs: Vec<JobView> =
             typed_all(list["items"].as_array().map_or(&[][..], Vec::as_slice))?;
         let last = runs.iter().max_by_key(|r| r.id);
@@ -261,10 +264,7 @@ impl Drive<'_> {
         if new {
             return self.submit(None).await;
         }
-        // One that went on with another file was submitted under the key of this one.
-        let mut revised = self.runs_of_name(TRIED).await?;
-        revised.retain(|run| run.labels.contains_key(prism_spec::REVISION_LABEL));
-        let ids = runs.iter().chain(&others).chain(&revised).map(|r| r.id);
+        let ids = runs.iter().chain(&others).map(|r| r.id);
         let last = ids.max().map_or_else(String::new, |last| last.to_string());
         // Two that begin the same at once get one job.
         let digest = self.digest.get(..32).unwrap_or(self.digest);
@@ -407,7 +407,16 @@ impl Drive<'_> {
     }
 
     async fn submit(&self, key: Option<String>) -> Result<String, Failure> {
-        let answer = job::send(self.server, &self.labelled(), key, self.queue).await?;
+        let (submission, has_key) = (self.labelled(), key.is_some());
+        let mut answer = job::send(self.server, &submission, key, self.queue).await?;
+        // One that went on with another file was submitted under the key of this one.
+        if has_key
+            && answer["labels"][LABEL]
+                .as_str()
+                .is_some_and(|its| its != self.digest)
+        {
+            answer = job::send(self.server, &submission, None, self.queue).await?;
+        }
         let id = answer["id"].as_str().unwrap_or_default().to_owned();
         let what = if self.noun() == "sweep" {
             "beam"

@@ -70,7 +70,9 @@ async fn print(
             job::one(&answer, out)?;
         }
     }
-    note_missing(server, id, &submission.spec, origin, out).await;
+    if view.counts.failed > 0 {
+        note_missing(server, id, &submission.spec, origin, out).await;
+    }
     Ok(job::ended(view.status))
 }
 

@@ -1,6 +1,8 @@
 """As root and as an ordinary account: `doctor`, jobs, a sweep; before any server of this account runs."""
 
+import json
 import re
+import socket
 
 from kit import KERNEL, ROOT, SANDBOXES, check, document, main, run, same, shorter
 
@@ -133,6 +135,29 @@ def unkillable():
     task = "python3 -c 'bytes([1]) * (200 << 20)'"
     said = run(f"echo -1000 > /proc/self/oom_score_adj; prismctl run --local --memory 64Mi --time-limit 3m -- {task}", status=1)
     assert "out_of_memory" in said, said
+
+
+PROJECT = """set -e; mkdir -p project/src tools/bin; cd project; echo sent > src/a
+printf '#!/bin/sh\\necho tool\\n' > ../tools/bin/own; chmod +x ../tools/bin/own
+echo hidden | prismctl secret set --local key
+prismctl run --local - > /dev/null; cat prism-outputs/*/out/*"""
+
+
+@check("a project has its tools, secret, volume and network, and its files come back", SANDBOXES)
+def project():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        work = f"echo more >> src/a; mkdir -m 700 out; touch v/a; own | cat - src/a /run/key > out/a; echo hello > /dev/tcp/host.prism.internal/{port}"
+        spec = {
+            "job": "project", "project": ".", "environments": ["../tools"], "outputs": ["out"], "command": ["bash", "-ec", work],
+            "secrets": [{"name": "key", "file": "/run/key"}, {"name": "key", "host": "unused.test"}],
+            "network": [f"host.prism.internal:{port}"], "volumes": [{"name": "v", "size": "1Mi"}],
+        }
+        if KERNEL < (5, 12):
+            spec.update(volumes=[], command=["bash", "-ec", "mkdir v; " + work])
+        same(run(PROJECT, stdin=json.dumps(spec)).split()[-4:], ["tool", "sent", "more", "hidden"], "the output")
+        listener.settimeout(60)
+        same(listener.accept()[0].recv(9), b"hello\n", "what came through the network")
 
 
 @check("a sweep of real digits names the best beam", on="")

@@ -107,6 +107,8 @@ pub(crate) async fn carry(
     builder
         .preserve_header_case(true)
         .auto_date_header(false)
+        // Such as `nc` close their side once they have asked.
+        .half_close(to.1.is_none())
         .header_read_timeout(None);
     let mut downstream = pin!(
         builder

@@ -71,6 +71,7 @@ impl Control {
         }
         for job in over {
             self.job_over(*job);
+            self.remove_scratch_volumes(*job).await;
         }
     }
 

@@ -77,6 +77,40 @@ impl Control {
         }
     }
 
+    /// Nothing can read the own volumes of a completed job again, unless it is a sweep, which can be extended.
+    pub(crate) async fn remove_scratch_volumes(&self, job: prism_types::JobId) {
+        let own = |s: &prism_state::State| {
+            let job = s.job(job).filter(|job| {
+                job.record().state == prism_types::JobState::Completed
+                    && job.spec().sweep().is_none()
+            })?;
+            let volumes = job
+                .spec()
+                .attached
+                .volumes
+                .iter()
+                .filter(|volume| volume.size.is_some() && !volume.keep);
+            let keys = Vec::from_iter(volumes.filter_map(|volume| volume.managed.clone()));
+            let label = prism_types::offer::managed(keys.first()?);
+            Some((
+                s.nodes()
+                    .find(|node| node.record().labels.contains_key(&label))?
+                    .record()
+                    .id,
+                keys,
+            ))
+        };
+        if let Some((node, keys)) = self.read(own).await
+            && let Some(node) = self.node(node)
+        {
+            tokio::spawn(async move {
+                for key in keys {
+                    let _else_with_its_job = node.data(DataCall::RemoveVolume(key)).await;
+                }
+            });
+        }
+    }
+
     /// Answers beside the session, which goes on meanwhile.
     pub(crate) fn give(&self, node: NodeId, number: u64, want: Want) {
         let Some(turn) = self

@@ -94,6 +94,22 @@ impl Work<'_> {
                 &volume.name,
                 (volume.size.is_some() && !volume.keep).then_some(self.id),
             );
+            volumes::refuse_offered(app, &key)
+                .await
+                .or_else(|e| volume.size.map_or(Ok(()), |_| Err(e)))?;
+            let kept = NamedVolume::key(self.namespace, &volume.name, None);
+            if kept != key
+                && app
+                    .control
+                    .read(|s| volumes::find(s, &kept))
+                    .await
+                    .is_some()
+            {
+                return Err(Refusal::invalid(format!(
+                    "volumes: {} is kept already: say `keep: true`, or take another name",
+                    volume.name
+                )));
+            }
             let known = app.control.read(|s| volumes::find(s, &key)).await;
             if let Some(((node, has), wanted)) = known
                 .zip(volume.size)

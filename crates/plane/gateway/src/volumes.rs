@@ -89,7 +89,10 @@ pub(crate) fn place(
         || quota.is_some_and(|quota| own.iter().sum::<u64>().saturating_add(more) > quota.0)
     {
         return Err(Refusal::invalid(format!(
-            "volumes: those of namespace {namespace} would be more than {VOLUMES_MAX}, or than its quota of disk"
+            "volumes: namespace {namespace} has {} of at most {VOLUMES_MAX}, with {}{}; see prismctl volume ls, and remove some with `volume rm`, or `job rm` of their owner",
+            own.len(),
+            Bytes(own.iter().sum()),
+            quota.map_or(String::new(), |quota| format!(" of a quota of {quota}"))
         )));
     }
     let open = among
@@ -182,6 +185,25 @@ async fn named(app: &App, ask: &Ask) -> Answered<(Name, String)> {
     Ok((namespace, key))
 }
 
+/// A new one that is kept would hide a folder that a node offers under its name.
+pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
+    let Some(Ok(name)) = key.split_once('.').map(|(_, name)| name.parse::<Name>()) else {
+        return Ok(());
+    };
+    let hides = |s: &State| {
+        find(s, key).is_none()
+            && s.nodes()
+                .any(|node| node.record().labels.contains_key(&offer::volume(&name)))
+    };
+    match app.control.read(hides).await {
+        true => Err(Refusal::new(
+            Reason::Conflict,
+            format!("volumes: a node offers a folder as {name}: take another name"),
+        )),
+        false => Ok(()),
+    }
+}
+
 pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let ((namespace, key), body) = (named(app, ask).await?, ask.json::<VolumeCreate>()?);
     if body.size < Bytes::mib(1) {
@@ -228,6 +250,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
                 .saturating_sub(known.map_or(0, |(_, size)| size.0)),
         )
     };
+    refuse_offered(app, &key).await?;
     let node = app.control.read(choose).await?;
     app.on_node(ask, Subject::Namespace(namespace), async {
         change(app, node, &key, Some(body.size))

@@ -34,7 +34,7 @@ pub fn doubt(spec: &JobSpec) -> Option<String> {
         _ => (&*real, &*meant),
     };
     Some(format!(
-        "{} is a link to {}, which tasks do not see: add --volume {}",
+        "{} is a link to {}, which tasks do not see: add to `volumes`, or add --volume {}",
         link.display(),
         target.display(),
         quoted(&format!("{}:{}:ro", from.display(), at.display()))

@@ -221,6 +221,17 @@ fn folders_of_scripts(spec: &JobSpec) -> Vec<String> {
         .filter(|folder| !folder.starts_with(['/', '.']))
         .map(str::to_owned)
         .collect();
+    let searched = spec
+        .env
+        .get("PYTHONPATH")
+        .into_iter()
+        .flat_map(|list| list.split(':'));
+    folders.extend(
+        searched
+            .map(|entry| entry.trim_start_matches("/work/"))
+            .filter(|entry| !entry.starts_with(['/', '.']))
+            .map(str::to_owned),
+    );
     folders.push(String::new());
     folders.dedup();
     folders

@@ -196,7 +196,7 @@ pub fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
         std::io::ErrorKind::NotFound if goes_on_with_colon(&directory.join(with_home(&volume.path))) => {
             format!("{e}; the last `:` begins the place where tasks see it, so name one after a path with a colon: 'PATH:data'")
         }
-        std::io::ErrorKind::NotFound if !volume.read_only => format!("{e}; a folder for results has to be made first"),
+        std::io::ErrorKind::NotFound if !volume.read_only => format!("{e}; a folder for results has to be made first, and a volume by name is `volumes: [{{name: NAME, at: PLACE}}]` in a file"),
         _ => e.to_string(),
     })?;
     let text = lasting(&real).into_os_string().into_string();
@@ -294,7 +294,7 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
                     ", and name the link by its whole path"
                 };
                 return Some(format!(
-                    "{link}, which is in no volume: add --volume {volume}{more}"
+                    "{link}, which is in no volume: add to `volumes`, or add --volume {volume}{more}"
                 ));
             }
             if to.is_absolute() {

@@ -133,7 +133,7 @@ fn a_link_that_leaves_its_volume_is_named_with_what_shows_it() {
     let read = ["--", "cat data/day/a || true"];
     let line = [&["run", "--volume", "data"], &read[..]].concat();
     let said = place.ctl(&line).expect(0).stderr;
-    let advice = said.split_once("which tasks do not see: add --volume ");
+    let advice = said.split_once("which tasks do not see: add to `volumes`, or add --volume ");
     let more = advice
         .and_then(|(_, rest)| rest.lines().next())
         .expect(&said);

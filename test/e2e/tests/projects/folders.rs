@@ -112,8 +112,8 @@ soon grep -rq of-the-project ~/data"#,
 fn what_git_tracks_and_what_pip_installed_for_the_user_come_along() {
     bash(
         r#"site=$(/usr/bin/python3 -m site --user-site || :); mkdir -p $site src/data data; echo n = 7 > $site/own.py
-echo 'import own; print(own.n)' > src/data/load.py; git init -q; git add .; echo data/ > .gitignore; touch data/rows
-same "$(PATH=${0%/*}:/usr/bin prismctl run --project . -- 'python3 src/data/load.py; ls' | xargs)" '7 src'"#,
+echo 'import own; print(own.n)' > src/data/load.py; git init -q; git add .; printf 'data/\n*.py\n' > .gitignore; touch data/rows _version.py passwords.py
+same "$(PATH=${0%/*}:/usr/bin prismctl run --project . -- 'python3 src/data/load.py; ls' | xargs)" '7 _version.py src'"#,
     );
 }
 

@@ -54,7 +54,8 @@ fn a_full_cache_loses_what_nobody_uses() {
 sb create --name box --image $at/one
 prismctl image pull $at/two; prismctl image pull $at/three
 kept() { same "$(prismctl image ls | grep -o '/[a-z]*:' | xargs)" '/one: /three:'; }; soon kept
-fails 'uses it' prismctl image rm $at/one"#,
+fails 'uses it' prismctl image rm $at/one
+touch ~/rebuilt; prismctl run --image $at/two -- sh -c 'test -e /two' "#,
     );
 }
 

@@ -20,8 +20,9 @@ fn a_managed_volume_is_kept_or_goes_with_its_owner() {
     bash(
         r#"server
 job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' 'command: echo 1 | tee stays/a goes/a'
-prismctl job rm it
 left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
+ends 1 job 'volumes: [{name: goes, size: 8Mi}]' 'command: exit 1'; left $'goes\nstays'; prismctl job rm it; soon left stays
+fails 'not be kept' job 'volumes: [{name: a, size: 8Mi, at: out/a}]' 'outputs: [out]' 'command: ls'
 same "$(job 'volumes: [{name: stays}]' 'command: cat stays/a')" 1
 fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'
 job 'volumes: [{name: stays, size: 300Mi, keep: true}]' 'command: ls'; prismctl volume ls | grep 300Mi

@@ -49,6 +49,16 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
     };
     let path = with_wildcards(&path).map_err(|why| c.error(why))?;
     let whole = format!("{TASK_DIR}/{path}/");
+    let mut scratch = attached
+        .volumes
+        .iter()
+        .filter(|v| v.size.is_some() && !v.keep);
+    if let Some(volume) = scratch.find(|v| v.at.starts_with(&whole)) {
+        return Err(c.error(format!(
+            "what is in the volume at {} would not be kept: put that elsewhere",
+            volume.at
+        )));
+    }
     let mut places = attached
         .paths
         .iter()

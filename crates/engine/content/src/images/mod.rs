@@ -51,7 +51,7 @@ impl ImageCache {
             .digest
             .clone()
             .or_else(|| fs::read_to_string(&tag).ok());
-        if let Some(digest) = known.filter(|digest| {
+        if let Some(digest) = known.clone().filter(|digest| {
             !anew
                 && self
                     .scope
@@ -65,7 +65,21 @@ impl ImageCache {
             .as_ref()
             .map_or(image.tag.clone(), |digest| format!("sha256:{digest}"));
         let (digest, bytes) = first_of(&self.registries.repositories(image), |repository| {
-            let (digest, bytes) = repository.manifest(&which)?;
+            let (digest, bytes) = match known
+                .as_ref()
+                .filter(|_| !anew)
+                .map(|digest| repository.manifest(&format!("sha256:{digest}")))
+            {
+                // The cache has lost it, and the tag still means it while the registry has it.
+                Some(before)
+                    if !before
+                        .as_ref()
+                        .is_err_and(|e| e.kind() == io::ErrorKind::NotFound) =>
+                {
+                    before?
+                }
+                _ => repository.manifest(&which)?,
+            };
             Document::parse(&bytes)?.check_platform(repository)?;
             Ok((digest, bytes))
         })?;

@@ -60,8 +60,13 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .or(spec.env.get("CONDA_PREFIX"))
         .filter(|_| said(&[NO_MODULE]))
     {
+        let own = if spec.has_project() {
+            ""
+        } else {
+            "; modules of your own come with `project: .`"
+        };
         return out.note(&format!(
-            "its Python is that of {python}: install the package there; modules of your own come with `project: .`"
+            "its Python is that of {python}: install the package there{own}"
         ));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]

@@ -152,7 +152,6 @@ pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
 
 /// Of the packages in a folder: what is not ignored, and the modules that a build has put among that.
 pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
-    let is_module = |name: &str| name.ends_with(".py") || name.ends_with(".so");
     let is_repository = ["pyproject.toml", "setup.py", ".git"]
         .iter()
         .any(|mark| root.join(mark).exists());
@@ -164,24 +163,7 @@ pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
     let others =
         prism_content::entries(root).filter(|(name, path)| is_repository && !is_code(name, path));
     let mut found = unignored(root, others.map(|(_, path)| path).collect())?;
-    let folders = Vec::from_iter(
-        found
-            .iter()
-            .filter(|(_, meta)| meta.is_dir())
-            .map(|(path, _)| format!("{path}/")),
-    );
-    for folder in folders.into_iter().chain([String::new()]) {
-        for (name, path) in
-            prism_content::entries(&root.join(&folder)).filter(|(name, _)| is_module(name))
-        {
-            found.extend(
-                path.metadata()
-                    .ok()
-                    .filter(Metadata::is_file)
-                    .map(|meta| (format!("{folder}{name}"), meta)),
-            );
-        }
-    }
+    add_built(root, &mut found, |_| true);
     manifest(root, found)
 }
 
@@ -192,7 +174,14 @@ pub(super) fn project(
     added: Vec<ManifestEntry>,
 ) -> io::Result<Manifest> {
     skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
-    let mut manifest = manifest(root, unignored(root, skipped)?)?;
+    let mut found = unignored(root, skipped)?;
+    // Not any: `local_settings.py` is ignored for its passwords.
+    add_built(root, &mut found, |name| {
+        [".so", "_version.py", "_pb2.py", "_pb2_grpc.py"]
+            .iter()
+            .any(|ending| name.ends_with(ending))
+    });
+    let mut manifest = manifest(root, found)?;
     let mut outside = None;
     for ManifestEntry { path, link, .. } in manifest
         .entries
@@ -318,4 +307,35 @@ pub fn has(root: &Path, path: &str) -> bool {
     root.canonicalize()
         .and_then(|root| unignored(&root, Vec::new()))
         .is_ok_and(|all| all.contains_key(path))
+}
+
+fn is_module(name: &str) -> bool {
+    name.ends_with(".py") || name.ends_with(".so")
+}
+
+/// Adds the ignored modules that lie in folders which are not, if they are wanted.
+fn add_built(root: &Path, found: &mut Found, is_wanted: impl Fn(&str) -> bool) {
+    let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
+    let folders = Vec::from_iter(
+        found
+            .iter()
+            .filter(|(_, meta)| meta.is_dir())
+            .map(|(path, _)| format!("{path}/")),
+    );
+    for folder in folders.into_iter().chain([String::new()]) {
+        for (name, path) in prism_content::entries(&root.join(&folder)).filter(|(name, _)| {
+            is_module(name)
+                && is_wanted(name)
+                && !own_rules
+                    .matched(format!("{folder}{name}"), false)
+                    .is_ignore()
+        }) {
+            found.extend(
+                path.metadata()
+                    .ok()
+                    .filter(Metadata::is_file)
+                    .map(|meta| (format!("{folder}{name}"), meta)),
+            );
+        }
+    }
 }

@@ -130,6 +130,7 @@ pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value,
     match server.ask(ask.clone().query("fit", !queue)).await {
         // A server of an earlier version.
         Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => server.ask(ask).await,
+        Err(e) if queue && e.message().contains("no machine that is there") => Err(e.next("a new managed volume needs its node now, also with --queue")),
         Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => Err(e.next("--queue lets it wait for another machine; `prismctl run --local` runs a job without the server")),
         answer => answer,
     }

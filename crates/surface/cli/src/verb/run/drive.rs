@@ -300,6 +300,12 @@ impl Drive<'_> {
             .await?;
         let said = crate::verb::sweep::extended(&typed(&answer)?);
         self.out.note(&format!("{said}; --new starts anew"));
+        let spec = &self.submission.spec;
+        if !spec.volumes.is_empty() || !spec.attached.volumes.is_empty() {
+            self.out.note(
+                "what lies in its volumes was not compared: after a change of data, use --new",
+            );
+        }
         Ok(())
     }
 

@@ -434,6 +434,9 @@ fn over(
             // Whoever read the result has seen enough of it.
             if e.is_quiet() {
                 home.mark_finished()?;
+            } else if home.job().is_none() && e.reason() == Some(prism_types::Reason::Invalid) {
+                // It was refused, so nothing is to go on here.
+                home.mark_finished()?;
             } else if in_order {
                 out.note("the run is kept; the same command goes on with it");
             }

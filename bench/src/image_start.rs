@@ -31,7 +31,10 @@ pub fn run(scale: Scale) -> Result<Value> {
         &format!("curl -f {at}/v2/"),
     )?;
     shell.daemon(DOCKER, "docker info")?;
-    shell.daemon("prismd dev --api 127.0.0.1:0", "prismctl info")?;
+    shell.daemon(
+        "prismd dev --data-dir data --api 127.0.0.1:0",
+        "prismctl info",
+    )?;
     let image = format!("{at}/bench");
     shell.time(&format!("{FILES} > files.tar; docker import files.tar {image}; docker push {image}; docker rmi {image}"))?;
     let mut sides = [shell.command("docker")?, shell.command("prismctl")?];

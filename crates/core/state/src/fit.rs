@@ -85,7 +85,12 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         ImageRef::Named(name)
             if image.digest().is_none() && !has_image(&node.facts.images, name) =>
         {
-            Some(format!("lacks the image {name}"))
+            Some(match name.contains('/') {
+                true => format!(
+                    "lacks the image {name} (no registry gave it at the submission: load it, or submit anew)"
+                ),
+                false => format!("lacks the image {name}"),
+            })
         }
         _ => None,
     }

@@ -29,6 +29,20 @@ pub(crate) fn about(field: &str, e: Rejection) -> Refusal {
     .detail("field", field)
 }
 
+/// Removes the volumes that were made for work that the state has refused for certain.
+pub(crate) async fn undo(app: &App, attached: &Attachments, refusal: &Rejection) {
+    let is_certain = refusal.outcome == prism_types::Outcome::NotApplied;
+    let own = attached
+        .volumes
+        .iter()
+        .filter(|volume| is_certain && volume.size.is_some() && !volume.keep);
+    for key in Vec::from_iter(own.filter_map(|volume| volume.managed.as_deref())) {
+        if let Some((node, _)) = app.control.read(|s| volumes::find(s, key)).await {
+            let _else_as_of_unknown_work = volumes::change(app, node, key, None).await;
+        }
+    }
+}
+
 impl Work<'_> {
     /// `fit` is the parameter of that name.
     pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> Answered<()> {
@@ -68,6 +82,7 @@ impl Work<'_> {
                 Err(e) if fit == Some(true) || self.image.digest().is_some() => {
                     return Err(about("image", e));
                 }
+                // It may be loaded later.
                 Err(_) => {}
             }
         }

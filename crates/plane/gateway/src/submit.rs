@@ -90,7 +90,11 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
         blobs: submission.blobs.into_iter().collect(),
         seed: seed(entropy),
     });
-    match effect.record(app.control.propose_for(command, key, origin).await)? {
+    let answer = app.control.propose_for(command, key, origin).await;
+    if let Err(refusal) = &answer {
+        crate::admission::undo(app, &spec.attached, refusal).await;
+    }
+    match effect.record(answer)? {
         Reply::JobCreated { id } => {
             crate::contents::keep(app, &spec, id).await;
             Ok(id)
@@ -186,12 +190,16 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
         };
         work.admit(app, ask.query.given("fit")).await?;
     }
-    let spec = Arc::new(spec);
+    let (attached, spec) = (spec.attached.clone(), Arc::new(spec));
     let command = match node {
         Some(node) => Command::CreateSandboxOn { id, spec, node },
         None => Command::CreateSandbox { id, spec },
     };
-    let id = match app.propose(&ask, command).await? {
+    let answer = app.propose(&ask, command).await;
+    if let Err(refusal) = &answer {
+        crate::admission::undo(app, &attached, refusal).await;
+    }
+    let id = match answer? {
         Reply::SandboxCreated { id } => id,
         other => return Err(unexpected(&other)),
     };

@@ -16,25 +16,30 @@ const SHORTEST: usize = 6;
 pub(crate) struct Redactor(Vec<Vec<u8>>);
 
 /// As JSON has a text, also in ASCII only, as Python shows it, and in a URL.
-fn escaped(text: &str) -> [String; 4] {
+fn escaped(text: &str) -> [String; 7] {
     let quoted = serde_json::Value::from(text).to_string();
     let json = &quoted[1..quoted.len() - 1];
     let in_ascii = json.encode_utf16().map(|unit| match unit {
         0..128 => char::from(unit as u8).to_string(),
         _ => format!("\\u{unit:04x}"),
     });
-    let in_url =
-        text.bytes().map(
-            |byte| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+    // Each library leaves other characters as they are.
+    let in_url = |left: &[u8]| {
+        String::from_iter(text.bytes().map(|byte| {
+            match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || left.contains(&byte) {
                 true => char::from(byte).to_string(),
                 false => format!("%{byte:02X}"),
-            },
-        );
+            }
+        }))
+    };
     [
         json.to_owned(),
         in_ascii.collect(),
         text.replace('\\', "\\\\"),
-        in_url.collect(),
+        in_url(b""),
+        in_url(b"/"),
+        in_url(b"!'()*"),
+        in_url(b" ").replace(' ', "+"),
     ]
 }
 

@@ -75,7 +75,17 @@ fn age_of_starting_server() -> Option<Duration> {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let now = Duration::try_from(now).ok()?.as_secs_f64();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    // With one call for each of the kernel's threads, since every command in a container looks.
+    let has_program = |process: PathBuf| {
+        !process
+            .join("exe")
+            .read_link()
+            .is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
+    };
     processes
+        .filter(|entry| {
+            entry.file_name().as_bytes()[0].is_ascii_digit() && has_program(entry.path())
+        })
         .filter_map(|entry| age_if_starting_server(&entry.path(), now))
         .min()
 }
@@ -91,8 +101,8 @@ fn age_if_starting_server(process: &Path, now: f64) -> Option<Duration> {
     // The twenty-second field, of which the first two are before the bracket.
     let began = rest.split_whitespace().nth(19);
     let age = (now - began?.parse::<f64>().ok()? / TICKS).max(0.0);
-    let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
     let is_worker = || {
+        let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
         let variables = std::fs::read(process.join("environ")).unwrap_or_default();
         let has = |all: &[u8], words: &str| String::from_utf8_lossy(all).contains(words);
         has(&line, "--role=worker\0")

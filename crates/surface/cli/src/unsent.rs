@@ -105,7 +105,7 @@ impl Origin {
         }
         if let Some(folder) = environment_of(&self.folder, &path) {
             return Some(format!(
-                "{folder} is an environment of Python here, and tasks have none of this name: {}",
+                "{folder} is an environment of Python here, and tasks have none of this name: `python: {folder}` (--python) brings it, or {}",
                 self.volume(folder)
             ));
         }

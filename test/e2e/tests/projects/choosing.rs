@@ -36,3 +36,12 @@ prismctl sweep get s -o csv | tee /dev/stderr | sed -n 2p | grep -E 'steady,.*4(
 prismctl sweep report s r.html; grep -q '<svg' r.html; ends 1 grep '<script>' r.html"#,
     );
 }
+
+#[test]
+fn a_sweep_with_an_environment_keeps_its_beams_when_it_grows() {
+    bash(
+        r#"/usr/bin/python3 -m venv --without-pip venv
+it() { echo "{sweep: it, project: ., command: venv/bin/python -V, space: {x: $1}}" > it.yaml; prismctl run it.yaml 2>&1; }
+it [1,2]; it [1,2,3] | grep '2 beams kept'"#,
+    );
+}

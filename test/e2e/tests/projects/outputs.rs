@@ -52,7 +52,7 @@ prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
 #[test]
 fn their_folders_are_there_without_what_a_run_by_hand_has_left() {
     bash(
-        r#"mkdir -p out/{plots,step-5} models; touch out/plots/old models/a.pt last.ckpt; echo models > .gitignore
+        r#"mkdir -p out/{plots,step-5} models; touch out/{plots,step-5}/old models/a.pt last.ckpt; echo models > .gitignore
 same "$(job 'project: .' 'outputs: [out, "models/*.pt", last.ckpt]' 'command: find out models; touch out/a' 2> ~/said | xargs)" 'out out/plots models'
 grep 'last.ckpt is among the outputs' ~/said
 prismctl job files it -d kept/best; touch kept/mine kept/best/old

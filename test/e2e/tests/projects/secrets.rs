@@ -48,7 +48,7 @@ for op in secret_{set,remove} volume_{put,remove} image_{pull,remove}; do grep -
 #[test]
 fn an_escaped_secret_is_masked_too() {
     bash(
-        r#"echo 'pä"ss\word' | prismctl secret set key
+        r#"echo 'pä"ss\wo/rd' | prismctl secret set key
 echo 'import json, os, urllib.parse as u; k = os.environ["KEY"]; print(json.dumps(k), repr(k), u.quote(k))' > say.py
 same "$(prismctl run --secret key say.py | tr -s '*')" "\"*\" '*' *""#,
     );

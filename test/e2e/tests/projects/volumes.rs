@@ -22,6 +22,7 @@ fn a_managed_volume_is_kept_or_goes_with_its_owner() {
 job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' 'command: echo 1 | tee stays/a goes/a'
 left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
 ends 1 job 'volumes: [{name: goes, size: 8Mi}]' 'command: exit 1'; left $'goes\nstays'; prismctl job rm it; soon left stays
+echo 'after: [typo]' >> it.yaml; fails typo prismctl job submit it.yaml; left stays
 fails 'not be kept' job 'volumes: [{name: a, size: 8Mi, at: out/a}]' 'outputs: [out]' 'command: ls'
 same "$(job 'volumes: [{name: stays}]' 'command: cat stays/a')" 1
 fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'

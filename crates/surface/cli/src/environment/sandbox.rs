@@ -58,6 +58,13 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .env
         .get("VIRTUAL_ENV")
         .or(spec.env.get("CONDA_PREFIX"))
+        .map(String::as_str)
+        .or_else(|| {
+            spec.env.get("PATH")?.split(':').next().filter(|bin| {
+                spec.env.contains_key(prism_spec::PACKAGES_VARIABLE)
+                    && Path::new(bin).join("python3").exists()
+            })
+        })
         .filter(|_| said(&[NO_MODULE]))
     {
         let own = if spec.has_project() {

@@ -73,10 +73,19 @@ fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
 
 /// The one that `python` means in this shell, if the job has a project or names one of its programs.
 fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
-    let of_pyenv = || {
-        std::env::var("PATH")
-            .ok()
-            .filter(|path| path.contains("pyenv/shims"))?;
+    let on_path = || {
+        let bin = std::env::split_paths(&variable("PATH")?)
+            .find(|bin| bin.join("python3").is_file() || bin.join("python").is_file())?;
+        if !bin.to_string_lossy().contains("pyenv/shims") {
+            let is_own = |top: &&Path| {
+                project.is_some()
+                    && !is_of_system(top)
+                    && packages::sites(top).next().is_some()
+                    && !top.ends_with(".local")
+                    && Some(*top) != std::env::home_dir().as_deref()
+            };
+            return bin.parent().filter(is_own).map(Path::to_owned);
+        }
         Some(PathBuf::from(
             String::from_utf8(
                 std::process::Command::new("pyenv")
@@ -94,12 +103,13 @@ fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
     let of_conda = variable("CONDA_PREFIX");
     let is_base = variable("CONDA_DEFAULT_ENV").is_some_and(|name| name == Path::new("base"));
     let beside = project
-        .map(|root| root.join(".venv"))
-        .filter(|venv| interpreter(venv).is_some() && (is_base || of_conda.is_none()));
+        .into_iter()
+        .flat_map(|root| [".venv", "venv"].map(|name| root.join(name)))
+        .find(|venv| interpreter(venv).is_some() && (is_base || of_conda.is_none()));
     let prefix = variable("VIRTUAL_ENV")
         .or(beside)
         .or(of_conda)
-        .or_else(of_pyenv)
+        .or_else(on_path)
         .filter(|prefix| prefix.is_absolute() && prefix.join("bin").is_dir())?;
     let programs: std::collections::BTreeSet<String> = prism_content::entries(&prefix.join("bin"))
         .map(|(name, _)| name)
@@ -204,7 +214,13 @@ pub(super) fn find(
         lists.push(("PATH", prefix.join("bin")));
         folders.push(prefix);
     }
-    if project.is_some() && lists.iter().all(|(name, _)| *name != "VIRTUAL_ENV") {
+    if project.is_some()
+        && lists.iter().all(|(name, venv)| {
+            *name != "VIRTUAL_ENV"
+                || fs::read_to_string(venv.join("pyvenv.cfg"))
+                    .is_ok_and(|text| text.contains("site-packages = true"))
+        })
+    {
         lists.extend(bring_of_user(submission, project, &mut folders)?);
     }
     for name in &submission.local.environments {

@@ -13,9 +13,12 @@ fn folder(path: &str) -> ManifestEntry {
 
 /// A folder with those in it, but for numbered ones such as `checkpoint-500`, which a run has made.
 pub(super) fn folders(root: &Path, path: &str) -> Vec<ManifestEntry> {
+    let is_prepared =
+        |at: &Path| at.join(".gitkeep").exists() || prism_content::entries(at).next().is_none();
     let whole = root.join(path);
-    let inner = prism_content::entries(&whole)
-        .filter(|(name, at)| !name.contains(char::is_numeric) && !at.is_symlink());
+    let inner = prism_content::entries(&whole).filter(|(name, at)| {
+        (!name.contains(char::is_numeric) || is_prepared(at)) && !at.is_symlink()
+    });
     let inner = inner.flat_map(|(name, _)| folders(root, &format!("{path}/{name}")));
     whole
         .is_dir()

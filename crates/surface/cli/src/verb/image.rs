@@ -144,8 +144,12 @@ fn absolute(path: &Path) -> Result<String, Failure> {
             "nodes read an image from their own disks, not from standard input: save it to a file there",
         ));
     }
-    let whole = std::path::absolute(path)
-        .map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
+    let whole = match path.iter().any(|part| part == "..") && path.exists() {
+        true => path.canonicalize(),
+        false => std::path::absolute(path),
+    };
+    let whole =
+        whole.map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
     whole.into_os_string().into_string().map_err(|p| {
         Failure::usage(format!(
             "the path {} is not UTF-8, so it cannot be sent",

@@ -82,7 +82,10 @@ impl Home {
             let old = home
                 .sweep()
                 .filter(|(_, old)| old.namespace == spec.namespace);
-            old.is_some_and(|(_, old)| {
+            old.is_some_and(|(_, mut old)| {
+                // The file's environments are no volumes yet.
+                old.volumes
+                    .retain(|volume| !file.local.environments.contains(&volume.at));
                 old.extended(spec, Keep::OnlyItsOwn)
                     .map_err(|why| refused.push(why))
                     .is_ok()

@@ -291,7 +291,9 @@ impl Missed {
 
 /// Why a command did not end well, with the kind of reason first.
 fn told(message: &str, reason: Option<prism_types::Reason>) -> String {
-    let kind = reason.map(|r| format!("{}: ", r.as_str().replace('_', " ")));
+    let kind = reason
+        .filter(|_| !message.starts_with(prism_types::KEPT_FROM))
+        .map(|r| format!("{}: ", r.as_str().replace('_', " ")));
     kind.unwrap_or_default() + message
 }
 

@@ -157,7 +157,15 @@ impl Flows {
 /// The life of a connection; `None` if it never came about.
 async fn connect(relay: &Rc<Relay>, ends: Ends, translated: Ends, first: &TcpHeader) -> Option<()> {
     let route = relay.policy.route(ends.1)?;
-    let server = TcpStream::connect(route.to).await.ok()?;
+    let server = match TcpStream::connect(route.to).await {
+        // Some servers take `localhost` for the other loopback alone.
+        Err(_) if route.to.ip() == std::net::Ipv4Addr::LOCALHOST => {
+            TcpStream::connect((std::net::Ipv6Addr::LOCALHOST, route.to.port()))
+                .await
+                .ok()?
+        }
+        connected => connected.ok()?,
+    };
     let (waiting, accepted) = oneshot::channel();
     relay
         .tcp

@@ -63,7 +63,7 @@ impl Work<'_> {
             && let Some(name) = app.control.read(is_there).await
         {
             return Err(Refusal::invalid(format!(
-                "secrets: namespace {} has no {name}: prismctl secret set {name}",
+                "secrets: namespace {} has no {name}: prismctl secret set {name} (runs without a server have their own)",
                 self.namespace
             ))
             .detail("field", "secrets"));

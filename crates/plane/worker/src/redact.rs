@@ -57,6 +57,13 @@ impl Redactor {
             .filter(|line| line.len() >= SHORTEST)
             .map(Vec::from)
             .collect();
+        // The keys in a file of variables or of JSON are printed one by one.
+        let parts = all
+            .iter()
+            .flat_map(|line| line.split(|byte| b"=\"' ".contains(byte)).skip(1));
+        let keys =
+            parts.filter(|part| part.len() >= 2 * SHORTEST && part.iter().any(u8::is_ascii_digit));
+        all.extend(Vec::from_iter(keys.map(Vec::from)));
         let texts = all.iter().flat_map(|line| str::from_utf8(line));
         all.extend(Vec::from_iter(
             texts.flat_map(escaped).map(String::into_bytes),

@@ -231,6 +231,9 @@ fn of_home(spec: &JobSpec, line: &str) -> Option<String> {
         .filter_map(|rest| rest.split(is_end).next())
         .find(|name| !is_given(name))?;
     let way = match spec.isolation {
+        IsolationSpec::Sandbox if spec.image != prism_spec::ImageRef::Host => {
+            format!("--volume ~/{name}; for the image's: --env HOME=/root")
+        }
         IsolationSpec::Sandbox => format!("--volume ~/{name}"),
         IsolationSpec::None => "--env HOME".to_owned(),
     };

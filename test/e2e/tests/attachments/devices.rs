@@ -15,6 +15,7 @@ fn a_gpu_is_one_runs_unless_it_is_shared() {
         r#"server
 box() { sb create --name $1 --cpu 100m --gpu $2 >&2; sb exec $1 -- sh -c 'head -qc1 /dev/nvidia* > /dev/null && echo /dev/nvidia? $CUDA_VISIBLE_DEVICES'; }
 same "$(box a 1)" '/dev/nvidia0 0'
+same "$(prismctl run --local --gpu 1 -- 'echo /dev/nvidia?')" /dev/nvidia1
 same "$(box b 0.5)" '/dev/nvidia1 0'
 kill -9 $!; wait; server
 same "$(box c 0.5)" '/dev/nvidia1 0'

@@ -41,6 +41,8 @@ fn datagrams_go_out_and_a_published_port_leads_in() {
 same "$(prismctl run --time-limit 1m --network 11.0.0.2:7 echo.py)" "b'a'"
 prismctl run --publish 8080 --file echo.py -- python3 -m http.server 8080 &
 soon curl -f 127.0.0.1:8080/echo.py
+/usr/bin/python3 -m http.server --bind ::1 8081 & soon curl -g '[::1]:8081'
+prismctl run --network host.prism.internal:8081 -- curl -sS host.docker.internal:8081
 ends 7 curl -s 11.0.0.1:8080
 fails 'in use' prismctl run --publish 8080 -- true"#,
     );

@@ -24,6 +24,7 @@ fn runs_without_a_server_have_secrets_too() {
         r#"echo local-sesame-$$ | prismctl secret set key
 same "$(prismctl run --secret key -- 'echo $KEY | rev' | rev)" local-sesame-$$
 same "$(grep -rsl local-sesame-$$ .. /dev/shm/prism-*)" ""
+fails 'same header' job 'secrets: [{name: key, host: a.test}, {name: other, host: a.test}]' 'command: ls'
 prismctl secret rm key; fails 'secret set' prismctl run --secret key -- true"#,
     );
 }

@@ -45,6 +45,17 @@ pub(super) fn attachments(
         volumes,
         paths,
     };
+    let mut headers = std::collections::BTreeSet::new();
+    for secret in &attached.secrets {
+        if let (Some(host), Some(header)) = (&secret.host, &secret.header)
+            && !headers.insert((host, header.split(':').next().map(str::to_ascii_lowercase)))
+        {
+            let why = format!(
+                "two would be the same header for {host}: give both as variables, without `host`"
+            );
+            return Err(top.need("secrets")?.error(why));
+        }
+    }
     if isolation == IsolationSpec::None {
         attached
             .network
@@ -76,7 +87,7 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
         secret = SecretUse {
             name: c.need("name")?.text("a name", limits::PATH_MAX)?.to_owned(),
             env: field("env", variable)?,
-            file: field("file", file)?,
+            file: field("file", volumes::place)?,
             host: field("host", origin)?,
             header: field("header", header)?,
         };
@@ -103,15 +114,6 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
         (None, _) => {}
     }
     Ok(secret)
-}
-
-fn file(at: &str) -> Result<String, String> {
-    match at.strip_prefix("~/") {
-        Some(rest) => Err(format!(
-            "expected the whole path: /work/{rest} in a job, /root/{rest} in a sandbox"
-        )),
-        None => volumes::place(at),
-    }
 }
 
 fn variable(name: &str) -> Result<String, String> {

@@ -141,6 +141,11 @@ fn name_of(path: &str) -> &str {
 
 /// An absolute path, in one spelling.
 pub(super) fn place(at: &str) -> Result<String, String> {
+    if let Some(rest) = at.strip_prefix("~/") {
+        return Err(format!(
+            "expected the whole path: /work/{rest} in a job, /root/{rest} in a sandbox"
+        ));
+    }
     let whole = match at.starts_with('/') {
         true => at.to_owned(),
         false => format!("{TASK_DIR}/{at}"),
@@ -218,7 +223,7 @@ mod tests {
 
     #[test]
     fn places_that_hide_something_else_are_refused() {
-        for at in "/ . .. /work /usr/lib /proc ../x a:b /etc /run/shm/a".split(' ') {
+        for at in "/ . .. /work /usr/lib /proc ../x ~/x a:b /etc /run/shm/a".split(' ') {
             assert!(place(at).is_err(), "{at}");
         }
         for at in ["/users", "/usr/src/app/out", "/etc/a.conf", "/run/secrets"] {

@@ -172,7 +172,7 @@ fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) ->
         .give(spec.resources.gpu, &mut launch)
         .map_err(|e| e.to_string())?
     {
-        return Err("what is free of this node's GPUs is in shares of several; try again when other work has ended".to_owned());
+        return Err("what is free of this node's GPUs is in shares of several, or taken by a run without this server; try again when other work has ended".to_owned());
     }
     if is_new && spec.snapshot.is_none() {
         let scratch = launch::scratch(&config.data_dir, &launch.id);

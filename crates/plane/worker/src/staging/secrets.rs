@@ -216,7 +216,7 @@ fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Resul
 }
 
 /// Anybody can make a folder there first.
-fn make_own(dir: &std::path::Path) -> io::Result<()> {
+pub(super) fn make_own(dir: &std::path::Path) -> io::Result<()> {
     private_dir(dir)?;
     let found = fs::symlink_metadata(dir)?;
     if !found.is_dir()

@@ -51,9 +51,14 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     {
         return out.note("this shell has a PYTHONPATH: pass it on with --env PYTHONPATH");
     }
-    if spec.image != ImageRef::Host {
-        return;
+    if spec.image == ImageRef::Host {
+        note_of_host(spec, message, out);
     }
+}
+
+/// What the machine has, and a task on its `/usr` does not.
+fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &Out) {
+    let said = |list| message.is_some_and(|message| says(message, list));
     if let Some(python) = spec
         .env
         .get("VIRTUAL_ENV")

@@ -6,6 +6,7 @@ mod packages;
 pub mod scan;
 pub mod search_paths;
 pub mod upload;
+pub mod version;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -84,7 +85,17 @@ pub fn read(
             TASK_DIR,
         );
     }
-    let Some(root) = root else { return Ok(()) };
+    root.map_or(Ok(()), |root| {
+        add_project(submission, root, directory, own_file)
+    })
+}
+
+fn add_project(
+    submission: &mut Submission,
+    root: std::path::PathBuf,
+    directory: &Path,
+    own_file: Option<&Path>,
+) -> Result<(), String> {
     refuse_moved_script(&submission.spec, directory, &root)?;
     let spec = &submission.spec;
     let places = spec
@@ -98,6 +109,9 @@ pub fn read(
         .map(Into::into);
     let skipped = places
         .chain(folders)
+        .chain(
+            version::aggregate_scripts(spec).flat_map(|path| directory.join(path).canonicalize()),
+        )
         .chain(own_file.and_then(|file| file.canonicalize().ok()))
         .collect();
     let mut added = Vec::new();
@@ -130,7 +144,11 @@ pub fn read(
         return Err(OWN_PARAMS.to_owned());
     }
     outputs::prepare(&root, outputs, &mut manifest);
+    let version = version::of(&root, &manifest);
     add_tree(submission, &root, manifest, TASK_DIR);
+    if let Some(tree) = submission.spec.project.trees.last_mut() {
+        tree.version = version;
+    }
     Ok(())
 }
 

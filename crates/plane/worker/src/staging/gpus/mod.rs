@@ -1,5 +1,5 @@
-//! Which run has which GPU. The leader counts them; here they get names. A claim is a file in `gpus`, so that it holds across a restart and
-//! between the nodes of several `prismctl run`.
+//! Which run has which GPU. The leader counts them; here they get names. A claim is a file in memory, so that it holds across a restart and
+//! between all nodes of an account, those of `prismctl run` too.
 
 mod find;
 
@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(crate) use find::{Gpu, find};
-use prism_content::{entries, private_dir};
+use prism_content::entries;
 use prism_runtime::{Image, Isolation, Launch, device_layer};
 use prism_types::{Env, MilliGpu, RunId};
 use serde::{Deserialize, Serialize};
@@ -43,16 +43,23 @@ impl Gpus {
             .filter(|dir| dir.lock_shared().is_ok());
         Self {
             all: find(),
-            dir: config.cache_dir.join("gpus"),
+            dir: format!(
+                "/dev/shm/prism-gpus-{}",
+                rustix::process::geteuid().as_raw()
+            )
+            .into(),
             node: config.data_dir.clone(),
             _alive: alive,
         }
     }
 
     fn claims(&self) -> impl Iterator<Item = (String, Claim)> {
-        entries(&self.dir).filter_map(|(run, path)| {
-            Some((run, serde_json::from_slice(&fs::read(path).ok()?).ok()?))
-        })
+        let is_own = !self.all.is_empty() && super::secrets::make_own(&self.dir).is_ok();
+        entries(&self.dir)
+            .filter(move |_| is_own)
+            .filter_map(|(run, path)| {
+                Some((run, serde_json::from_slice(&fs::read(path).ok()?).ok()?))
+            })
     }
 
     /// Gives up the claims of this node's runs that do not live.
@@ -101,7 +108,10 @@ impl Gpus {
 
     /// What one run could get once all tasks have ended, if the leader, which adds shares up, would give it more.
     pub(crate) fn largest_piece(&self) -> Option<MilliGpu> {
-        let lasting = Vec::from_iter(self.claims().filter(|(_, claim)| claim.is_of_sandbox));
+        let lasting = Vec::from_iter(
+            self.claims()
+                .filter(|(_, claim)| claim.is_of_sandbox && claim.node == self.node),
+        );
         let taken = |gpu: &Gpu| {
             lasting
                 .iter()
@@ -126,7 +136,7 @@ impl Gpus {
         if wanted.is_none() {
             return Ok(true);
         }
-        private_dir(&self.dir)?;
+        super::secrets::make_own(&self.dir)?;
         let lock = File::open(&self.dir)?;
         lock.lock()?;
         let Some(given) = self.free_for(wanted) else {

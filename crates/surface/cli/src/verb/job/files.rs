@@ -25,9 +25,9 @@ pub struct FilesArgs {
     /// Fetch them into this folder; of several tasks, into one for each
     #[arg(short, long)]
     dir: Option<PathBuf>,
-    /// Only those of this task or beam
+    /// Only those of this task or beam, by its index or name
     #[arg(long, visible_alias = "beam", value_name = "N")]
-    task: Option<u32>,
+    task: Option<String>,
     /// Only those of a sweep's best beam
     #[arg(long, conflicts_with = "task")]
     best: bool,
@@ -69,7 +69,10 @@ pub fn ask(id: &str, task: u32, file: &OutputFile) -> Ask {
 /// What the server or the disk says; and when there are none.
 pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
     let job: JobView = typed(&server.ask(Ask::new(Op::JobGet).at(&args.job)).await?)?;
-    let (id, mut task, mut exit) = (job.id.to_string(), args.task, Exit::Ok);
+    let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
+    if let Some(text) = &args.task {
+        task = Some(super::logs::index_of(server, &id, text).await?);
+    }
     let absent = |what: &str| {
         Failure::defect(format!("{} has {what}", job.name))
             .because(prism_types::Reason::NotFound, "")
@@ -278,6 +281,21 @@ pub async fn of_run(
     };
     let beam = sweep.and_then(|sweep| sweep["best"]["index"].as_u64());
     let dir = beam.map_or(dir.clone(), |beam| format!("{dir}.{beam}"));
+    if best && spec.sweep().is_some_and(|sweep| sweep.aggregate.is_some()) {
+        let dir = Some(format!("prism-outputs/{}-{id}.aggregate", spec.name).into());
+        let own = FilesArgs {
+            job: id.to_owned(),
+            dir,
+            task: Some("aggregate".to_owned()),
+            best: false,
+        };
+        // It need not write any.
+        if let Err(e) = run(&own, server, out).await
+            && e.reason() != Some(prism_types::Reason::NotFound)
+        {
+            out.note(e.message());
+        }
+    }
     match run(
         &FilesArgs {
             job: id.to_owned(),

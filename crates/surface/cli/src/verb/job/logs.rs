@@ -237,7 +237,7 @@ impl LogsArgs {
 }
 
 /// The index of the task that a text names: by its name, which may be a number too, or by that.
-async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
+pub(super) async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
     let number = text.parse();
     let kind = server.client().jobs().get(job).await?.kind;
     match (number, kind) {

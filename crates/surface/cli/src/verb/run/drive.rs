@@ -260,6 +260,7 @@ impl Drive<'_> {
                 "starting anew: {}",
                 why.message().split("; ").next().unwrap_or_default()
             ));
+            crate::project::version::note_newest(self.submission, why.message());
         }
         if new {
             return self.submit(None).await;

@@ -77,6 +77,16 @@ impl Home {
             }
             return Ok(self);
         }
+        self.inherit_sweep(file, &earlier, out)
+    }
+
+    fn inherit_sweep(
+        self,
+        file: &Submission,
+        earlier: &[Self],
+        out: &Out,
+    ) -> Result<Self, Failure> {
+        let (spec, name) = (&file.spec, &file.spec.name);
         let mut refused = Vec::new();
         let extends = |home: &&Self| {
             let old = home
@@ -94,6 +104,7 @@ impl Home {
         let Some(last) = earlier.iter().take(TRIED as usize).find(extends) else {
             if let Some(why) = refused.first() {
                 out.note(&format!("starting anew beside the earlier {name}: {why}"));
+                crate::project::version::note_newest(file, why);
             }
             return Ok(self);
         };

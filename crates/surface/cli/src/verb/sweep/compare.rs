@@ -33,6 +33,13 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Do
         "id": s.id, "name": s.name, "status": s.status, "objective": s.objective, "best": s.best,
         "aggregate": s.aggregate, "counts": s.counts, "beams_ms": beams_time(s).0,
     }));
+    let items = items.zip(&sweeps).map(|(mut item, sweep)| {
+        if let Some(seeds) = sweep.best.as_ref().and_then(|best| best.seeds.as_ref()) {
+            let (mean, spread) = prism_spec::mean_and_spread(seeds);
+            (item["best"]["mean"], item["best"]["std"]) = (mean.into(), spread.into());
+        }
+        item
+    });
     out.doc(&items.collect(), || table(&sweeps))?;
     Ok(Exit::Ok)
 }

@@ -163,11 +163,11 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             points,
             detach,
         } => {
-            let mut ask = Ask::new(Op::SweepExtend).at(sweep).maybe("points", points);
-            if let Some(file) = file {
-                ask = ask.json(&crate::project::upload::body(server, &read(&file, server)?).await?);
-            }
-            let answer = server.ask(ask).await?;
+            let ask = Ask::new(Op::SweepExtend).at(sweep).maybe("points", points);
+            let answer = match file {
+                Some(file) => extend_by(ask, &read(&file, server)?, server).await?,
+                None => server.ask(ask).await?,
+            };
             out.note(&extended(&typed(&answer)?));
             if points.is_some() {
                 out.note("they run the script and files as these were submitted");
@@ -204,6 +204,17 @@ pub fn extended(sweep: &SweepView) -> String {
         "extending sweep {} ({}): {kept} kept, {new} to run",
         sweep.name, sweep.id
     )
+}
+
+async fn extend_by(
+    ask: Ask,
+    file: &prism_spec::Submission,
+    server: &Server,
+) -> Result<serde_json::Value, Failure> {
+    let answer = server
+        .ask(ask.json(&crate::project::upload::body(server, file).await?))
+        .await;
+    answer.inspect_err(|e| crate::project::version::note_newest(file, e.message()))
 }
 
 fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {

@@ -1,0 +1,65 @@
+//! Which changes of a project make another run.
+
+use std::path::Path;
+
+use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission};
+
+/// Whether it says what to run or to send, and so is nothing that tasks compute with.
+fn is_about_runs(root: &Path, file: &ManifestEntry) -> bool {
+    let ends = |endings: &[&str]| endings.iter().any(|ending| file.path.ends_with(ending));
+    let is_job = || {
+        std::fs::read(root.join(&file.path))
+            .is_ok_and(|text| prism_spec::parse_file(&file.path, &text).is_ok())
+    };
+    ends(&[".gitignore", ".prismignore"])
+        || ends(&[".yaml", ".yml", ".toml"]) && (1..64 << 10).contains(&file.size) && is_job()
+}
+
+pub(super) fn of(root: &Path, manifest: &Manifest) -> String {
+    let mut counted = manifest.clone();
+    counted.entries.retain(|file| !is_about_runs(root, file));
+    counted.version()
+}
+
+/// What a sweep's aggregate brings and runs, and no beam does: it can be mended without the beams running again.
+pub(super) fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
+    let names = |command: &[String], path: &str| command.iter().any(|word| word.contains(path));
+    let both = spec
+        .sweep()
+        .and_then(|sweep| Some((&sweep.runners, sweep.aggregate.as_ref()?)));
+    both.into_iter().flat_map(move |(runners, aggregate)| {
+        let scripts = aggregate
+            .files
+            .iter()
+            .map(|file| file.path.as_str())
+            .filter(|path| {
+                [".py", ".sh", ".R", ".js", ".jl"]
+                    .iter()
+                    .any(|ending| path.ends_with(ending))
+            });
+        scripts.filter(move |path| {
+            names(&aggregate.command, path)
+                && !runners.iter().any(|runner| names(&runner.command, path))
+        })
+    })
+}
+
+/// Where it is the project that differs from an earlier one, names its likeliest file.
+pub fn note_newest(submission: &Submission, why: &str) {
+    let files = submission
+        .local
+        .uploads
+        .iter()
+        .filter(|_| why.contains("its project"))
+        .flat_map(|(root, manifest)| {
+            manifest
+                .files()
+                .filter(|(_, file)| !is_about_runs(root.as_ref(), file))
+        });
+    if let Some((_, file)) = files.max_by_key(|(_, file)| file.modified) {
+        super::note(&format!(
+            "the project's newest file is {}; what .prismignore names does not count",
+            file.path
+        ));
+    }
+}

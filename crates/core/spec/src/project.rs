@@ -38,6 +38,9 @@ pub struct TreeSpec {
     pub sha256: String,
     /// [`Manifest::version`]: results of trees that have the same can be compared.
     pub version: String,
+    /// The same without the script of a sweep's aggregate, which can be mended without the beams running again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub beam_version: Option<String>,
 }
 
 /// Which files are kept.
@@ -182,17 +185,34 @@ impl Manifest {
             at: at.to_owned(),
             sha256: digest(&self.to_bytes()),
             version: self.version(),
+            beam_version: None,
         }
     }
 }
 
 impl Project {
-    /// The place and version of each tree.
-    pub fn versions(&self) -> Vec<(&str, &str)> {
-        self.trees
-            .iter()
-            .map(|tree| (&*tree.at, &*tree.version))
-            .collect()
+    /// Its own trees, to be compared from now on as those of a file that is the same for beams.
+    pub(crate) fn going_on_as(&self, file: &Self) -> Self {
+        let mut next = self.clone();
+        for (tree, theirs) in next.trees.iter_mut().zip(&file.trees) {
+            tree.beam_version.clone_from(&theirs.beam_version);
+        }
+        next
+    }
+
+    /// Whether beams compute with the same in the trees of both.
+    pub fn is_same_for_beams(&self, other: &Self) -> bool {
+        let has = |tree: &TreeSpec, version: &String| {
+            tree.version == *version || tree.beam_version.as_ref() == Some(version)
+        };
+        let is_same = |(a, b): (&TreeSpec, &TreeSpec)| {
+            a.at == b.at
+                && a.beam_version
+                    .iter()
+                    .chain([&a.version])
+                    .any(|version| has(b, version))
+        };
+        self.trees.len() == other.trees.len() && self.trees.iter().zip(&other.trees).all(is_same)
     }
 }
 

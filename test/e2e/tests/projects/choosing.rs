@@ -51,7 +51,8 @@ fn a_mended_aggregate_and_other_job_files_leave_the_beams() {
     bash(
         r#"echo 'echo "{\"v\": $1}" | tee a' > beam.sh; echo false > sum.sh
 echo '{sweep: it, project: ., command: "sh beam.sh {x}", space: {x: [1]}, objective: {maximize: v}, outputs: [a], aggregate: {script: sum.sh}}' > it.yaml
-fails aggregate prismctl run it.yaml; echo 'echo sum > a' > sum.sh
+sed 's/, aggregate.*/}/' it.yaml > first.yaml; prismctl run first.yaml
+fails '1 beam kept' prismctl run it.yaml; echo 'echo sum > a' > sum.sh
 prismctl run it.yaml 2>&1 | grep '1 beam kept'; same "$(cat prism-outputs/*.aggregate/a)" sum
 sed 's/\[1]/[2]/' it.yaml > more.yaml; echo mine > notes; fails 'newest file is notes' prismctl sweep extend it more.yaml
 echo notes > .prismignore; prismctl sweep extend it more.yaml"#,

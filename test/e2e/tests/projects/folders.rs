@@ -126,3 +126,11 @@ same "$(prismctl run --project . --env PYTHONPATH=$PWD/src scripts/a.py)" 7
 cd scripts; fails 'the script is scripts/a.py' prismctl run --project .. a.py"#,
     );
 }
+
+#[test]
+fn rules_in_utf16_are_refused() {
+    bash(
+        r#"echo .env | iconv -t utf-16 > .prismignore
+fails UTF-16 prismctl run --project . -- true"#,
+    );
+}

@@ -32,6 +32,8 @@ fn a_link_out_of_the_sandbox_is_refused() {
         r#"echo of-the-host > ~/mine
 fails 'outputs: "a" is a link' job 'outputs: [a]' "command: ln -s $HOME/mine a"
 fails 'outputs: "a" is a link' job 'outputs: [a/mine]' "command: ln -s $HOME a"
+fails 'is a link' job 'outputs: [a]' 'command: ln -s ../etc/passwd a'
+job 'outputs: [a, b]' 'command: ln -s pruned a; touch b' 2> said; grep 'a link to "pruned"' said
 fails outputs job 'outputs: [../a]' 'command: ls'
 ends 1 grep -rs of-the-host . $XDG_STATE_HOME/prism/cache"#,
     );
@@ -58,5 +60,14 @@ grep 'last.ckpt is among the outputs' ~/said
 prismctl job files it -d kept/best; touch kept/mine kept/best/old
 prismctl job files it -d kept/best 2>&1 | grep kept/best/old
 same "$(job 'project: .' 'command: ls kept')" mine"#,
+    );
+}
+
+#[test]
+fn a_moved_folder_of_the_project_is_kept_or_named() {
+    bash(
+        r#"mkdir data; touch data/a
+job 'project: .' 'outputs: [out]' 'command: mkdir out; mv data out; touch out/log' 2> ~/said
+test -e prism-outputs/*/out/data/a || grep 'out/data.*not kept' ~/said"#,
     );
 }

@@ -92,7 +92,7 @@ fn with_wildcards(mut rest: &str) -> Result<String, &'static str> {
 fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
     c.only(
         "a table of at, sha256 and version",
-        &["at", "sha256", "version"],
+        &["at", "sha256", "version", "beam_version"],
     )?;
     let digest = |c: Cursor<'_>| match c.text("a SHA-256", 64)? {
         text if is_digest(text) => Ok(text.to_owned()),
@@ -109,6 +109,7 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
     };
     Ok(TreeSpec {
         at,
+        beam_version: c.get("beam_version").map(digest).transpose()?,
         version: c
             .get("version")
             .map_or_else(|| Ok(sha256.clone()), digest)?,

@@ -118,7 +118,7 @@ impl JobSpec {
             ("image", self.image.is_written_as(&file.image)),
             (
                 "project or environment",
-                self.project.versions() == file.project.versions(),
+                self.project.is_same_for_beams(&file.project),
             ),
             (
                 "outputs",
@@ -235,7 +235,7 @@ impl JobSpec {
             labels,
             image: self.image.clone(),
             attached: self.attached.clone(),
-            project: self.project.clone(),
+            project: prism_types::Keyed(self.project.going_on_as(&file.project)),
             ..file.clone()
         })
     }

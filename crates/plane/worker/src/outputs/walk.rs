@@ -41,6 +41,42 @@ fn resolve(top: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
     Some(at)
 }
 
+/// Of a link to what the task has not written. Trackers link to the project's files, and a checkpoint may have been pruned: that fails no task.
+fn note_link(manifest: &mut Manifest, path: &Path, to: &Path) {
+    let whole = Path::new(TASK_DIR).join(path).with_file_name(to);
+    let step = |depth: usize, part| match part {
+        Component::ParentDir => depth.checked_sub(1),
+        _ => Some(depth + 1),
+    };
+    let depth = whole
+        .strip_prefix(TASK_DIR)
+        .ok()
+        .and_then(|rest| rest.components().try_fold(0, step));
+    if depth.is_none() {
+        manifest.refused.push(format!(
+            "{path:?} is a link to {to:?}, out of the task's directory: copy it there"
+        ));
+    } else if manifest
+        .missing
+        .iter()
+        .filter(|text| text.ends_with(')'))
+        .count()
+        < REFUSALS_TOLD
+    {
+        manifest
+            .missing
+            .push(format!("{path:?} (a link to {to:?})"));
+    }
+}
+
+/// Of a folder of the project that was renamed: the overlay has only noted that.
+fn moved(folder: &Path, path: &Path) -> Option<String> {
+    rustix::fs::lgetxattr(folder, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
+    Some(format!(
+        "{path:?} (what was in it when it was moved there is not kept: copy it)"
+    ))
+}
+
 /// Whether a pattern names a path or a folder above it.
 fn names(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
     let as_in_shells = MatchOptions {
@@ -100,11 +136,14 @@ pub(super) fn collect(
                 Some(entry.path())
             }) else {
                 manifest.missing.retain(|text| !by.contains(&text));
-                manifest.refused.push(format!("{path:?} is a link to {:?}, which the task has not written in its directory: copy it there", fs::read_link(entry.path())?));
+                note_link(&mut manifest, &path, &fs::read_link(entry.path())?);
                 continue;
             };
             let meta = real.symlink_metadata()?;
             if meta.is_dir() && !folder.starts_with(&real) {
+                manifest
+                    .missing
+                    .extend(moved(&real, &path).filter(|_| !by.is_empty()));
                 folders.push((real, path.clone()));
             } else if meta.is_file() && !by.is_empty() {
                 manifest.missing.retain(|text| !by.contains(&text));

@@ -109,9 +109,6 @@ fn add_project(
         .map(Into::into);
     let skipped = places
         .chain(folders)
-        .chain(
-            version::aggregate_scripts(spec).flat_map(|path| directory.join(path).canonicalize()),
-        )
         .chain(own_file.and_then(|file| file.canonicalize().ok()))
         .collect();
     let mut added = Vec::new();
@@ -144,10 +141,10 @@ fn add_project(
         return Err(OWN_PARAMS.to_owned());
     }
     outputs::prepare(&root, outputs, &mut manifest);
-    let version = version::of(&root, &manifest);
+    let versions = version::of(&root, &manifest, spec);
     add_tree(submission, &root, manifest, TASK_DIR);
     if let Some(tree) = submission.spec.project.trees.last_mut() {
-        tree.version = version;
+        (tree.version, tree.beam_version) = versions;
     }
     Ok(())
 }

@@ -258,6 +258,13 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
         .add_custom_ignore_filename(".prismignore")
         .filter_entry(is_wanted);
     let mut found = walk(root, &walker)?;
+    let folders = found
+        .iter()
+        .filter(|(_, meta)| meta.is_dir())
+        .map(|(path, _)| root.join(path));
+    folders
+        .chain([root.to_owned()])
+        .try_for_each(|folder| check_rules(&folder))?;
     let inner = found
         .iter()
         .filter(|(path, meta)| meta.is_dir() && root.join(path).join(".git").exists());
@@ -337,5 +344,18 @@ fn add_built(root: &Path, found: &mut Found, is_wanted: impl Fn(&str) -> bool) {
                     .map(|meta| (format!("{folder}{name}"), meta)),
             );
         }
+    }
+}
+
+/// Rules in UTF-16, as PowerShell writes and appends them, would match nothing, and what they name would be sent.
+fn check_rules(folder: &Path) -> io::Result<()> {
+    let mut files = [".gitignore", ".prismignore"]
+        .iter()
+        .map(|name| folder.join(name));
+    match files.find(|file| file.is_file() && fs::read(file).is_ok_and(|text| text.contains(&0))) {
+        Some(file) => Err(about(&file)(io::Error::other(
+            "it has text in UTF-16: save it as UTF-8",
+        ))),
+        None => Ok(()),
     }
 }

@@ -15,14 +15,34 @@ fn is_about_runs(root: &Path, file: &ManifestEntry) -> bool {
         || ends(&[".yaml", ".yml", ".toml"]) && (1..64 << 10).contains(&file.size) && is_job()
 }
 
-pub(super) fn of(root: &Path, manifest: &Manifest) -> String {
+/// A tree's `version` and `beam_version`.
+pub(super) fn of(root: &Path, manifest: &Manifest, spec: &JobSpec) -> (String, Option<String>) {
     let mut counted = manifest.clone();
     counted.entries.retain(|file| !is_about_runs(root, file));
-    counted.version()
+    let whole = counted.version();
+    let apart =
+        Vec::from_iter(aggregate_scripts(spec).filter(|script| !is_used(root, &counted, script)));
+    counted.entries.retain(|file| !apart.contains(&&*file.path));
+    (whole, (!apart.is_empty()).then(|| counted.version()))
 }
 
-/// What a sweep's aggregate brings and runs, and no beam does: it can be mended without the beams running again.
-pub(super) fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
+/// Whether another file may load or run a script: it has its name as a word, other than in a call such as `sum(x)`.
+fn is_used(root: &Path, manifest: &Manifest, script: &str) -> bool {
+    let stem = Path::new(script).file_stem().unwrap_or_default();
+    let others = manifest.files().filter(|(_, file)| {
+        file.path != script && file.size < 1 << 20 && !file.path.ends_with(".md")
+    });
+    others
+        .flat_map(|(_, file)| std::fs::read(root.join(&file.path)))
+        .any(|bytes| {
+            let text = String::from_utf8_lossy(&bytes);
+            text.split(|c: char| !c.is_alphanumeric() && !"_-(".contains(c))
+                .any(|word| stem == word.trim_start_matches('('))
+        })
+}
+
+/// What a sweep's aggregate brings and runs, and no beam does.
+fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
     let names = |command: &[String], path: &str| command.iter().any(|word| word.contains(path));
     let both = spec
         .sweep()

@@ -55,7 +55,7 @@ fn jobs() -> Vec<Value> {
         ),
         with(
             common(),
-            json!({"job": "a", "script": {"path": "run.sh", "content": "true"}}),
+            json!({"job": "a", "script": {"path": "run.sh", "content": "true"}, "repeat": 2}),
         ),
     ]
 }

@@ -18,7 +18,7 @@ pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
         && piece.parse().is_ok_and(|piece| spec.resources.gpu > piece)
     {
         return Some(format!(
-            "has only {piece} gpu in one piece: sandboxes hold shares of several"
+            "has {piece} gpu free in one piece: sandboxes hold shares, or another `prismctl run` or prismd of its account has them"
         ));
     }
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))

@@ -8,7 +8,7 @@ pub const PREFIX: &str = "prism.offer/";
 /// Has the number of its GPUs.
 pub const GPUS: &str = "prism.offer/gpu";
 
-/// There while sandboxes hold shares of several GPUs, so that less can be had in one piece than is free: that piece.
+/// There while sandboxes hold shares of several GPUs, or another node of the machine some, so that less can be had in one piece than is free: that piece.
 pub const GPU_PIECE: &str = "prism.offer/gpu-piece";
 
 /// Of a node with a bucket: [`ALL_SENT`], or `behind`.

@@ -325,7 +325,7 @@ async fn lists_and_events_leave_other_namespaces_out() {
     ];
     let mut seen = BTreeSet::new();
     for route in ROUTES {
-        let lists = route.method == Method::Get && !is_about_one(route);
+        let lists = route.method == Method::Get && route.path_params().next().is_none();
         if route.access == Access::Open || !lists || route.op == Op::EventVerify {
             continue;
         }

@@ -361,6 +361,7 @@ pub(crate) fn open_worker(
     let files = Arc::new(files);
     let mut settings =
         prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));
+    settings.may_have_runs = |dir| dir.parent().is_some_and(crate::still_runs);
     settings.labels = config.labels.clone();
     settings.capacity = config.capacity;
     settings.granted = config.granted.clone();

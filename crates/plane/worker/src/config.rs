@@ -29,6 +29,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Where `contents/`, kept `volumes/` and `gpus/` are: there too, unless it shares them with the nodes of other runs.
     pub cache_dir: PathBuf,
+    /// Whether runs of the worker with that directory may have outlived it.
+    pub may_have_runs: fn(&std::path::Path) -> bool,
     /// Volumes, devices, registries and bucket.
     pub offers: crate::Offers,
     /// What it offers; `None`: what the machine has.
@@ -75,6 +77,7 @@ impl Config {
             node,
             name,
             labels: Labels::new(),
+            may_have_runs: |_| false,
             cache_dir: data_dir.clone(),
             offers: crate::Offers::default(),
             data_dir,

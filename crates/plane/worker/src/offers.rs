@@ -68,7 +68,7 @@ pub(crate) fn may_change(shared: &Shared) -> bool {
     !offers.volumes.is_empty()
         || !offers.devices.is_empty()
         || offers.bucket.is_some()
-        || shared.gpus.all.len() > 1
+        || !shared.gpus.all.is_empty()
 }
 
 /// Looks which of them hold now, and has a change told. Blocking, for as long as a network file system may.

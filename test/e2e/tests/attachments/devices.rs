@@ -48,3 +48,14 @@ same "$(prismctl run --device scope -- 'head -c3 /dev/ttyUSB0 | wc -c')" 3
 ends 1 prismctl run -- test -e /dev/ttyUSB0"#,
     );
 }
+
+#[test]
+fn a_run_without_the_server_waits_for_its_gpus_also_while_it_is_stopped() {
+    on_machine(
+        NVIDIA,
+        r#"server; sb create --name box --gpu 2; kill $!; wait
+prismctl run --local --name own --gpu 1 -- true 2> said & own=$!
+soon grep 'another `prismctl run` or prismd' said
+server; sb rm box; wait $own"#,
+    );
+}

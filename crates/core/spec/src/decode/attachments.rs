@@ -138,7 +138,7 @@ fn origin(text: &str) -> Result<String, String> {
     rule.ports.get_or_insert(usual..=usual);
     match rule.to {
         Destination::Name(_) => Ok(format!("{scheme}://{rule}")),
-        _ => Err("expected the name of a host, such as api.example.com".to_owned()),
+        _ => Err("expected the name of a host, such as api.example.com; for an address or the node itself, list that in `network` and give the secret as `env`".to_owned()),
     }
 }
 

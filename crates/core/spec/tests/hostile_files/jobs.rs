@@ -176,7 +176,7 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
         "resources: {memory: 1}",
         &["resources.memory", "at least 1Mi"],
     ),
-    ("resources: {gpu: 1}", &["unknown field \"gpu\""]),
+    ("resources: {tpu: 1}", &["unknown field \"tpu\""]),
     ("pids: 0", &["pids", "a whole number from 1"]),
     ("timeout: 5 minutes", &["timeout", "is not a duration"]),
     ("timeout: -5s", &["timeout", "is not a duration"]),

@@ -156,7 +156,12 @@ pub(super) fn put_sandbox(
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);
     if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {
-        return Err("has no room for it".to_owned());
+        let what = if reserved.gpu > node.record.capacity.gpu {
+            "free gpu"
+        } else {
+            "room"
+        };
+        return Err(format!("has no {what} for it"));
     }
     // The files of one that is started again are counted already.
     let mut more = spec.resources;

@@ -33,6 +33,7 @@ pub(crate) struct Gpus {
     pub all: Vec<Gpu>,
     dir: PathBuf,
     node: PathBuf,
+    may_have_runs: fn(&Path) -> bool,
     _alive: Option<File>,
 }
 
@@ -49,6 +50,7 @@ impl Gpus {
             )
             .into(),
             node: config.data_dir.clone(),
+            may_have_runs: config.may_have_runs,
             _alive: alive,
         }
     }
@@ -78,17 +80,21 @@ impl Gpus {
         }
     }
 
-    /// Those that would be given now. A share goes to the fullest that has room, so that others stay whole.
-    pub(crate) fn free_for(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
+    fn live_claims(&self) -> Vec<Claim> {
         let lives = |claim: &Claim| {
             claim.node == self.node
                 || File::open(&claim.node).is_ok_and(|dir| dir.try_lock().is_err())
+                || (self.may_have_runs)(&claim.node)
         };
-        let claims: Vec<Claim> = self
-            .claims()
+        self.claims()
             .map(|(_, claim)| claim)
             .filter(lives)
-            .collect();
+            .collect()
+    }
+
+    /// Those that would be given now. A share goes to the fullest that has room, so that others stay whole.
+    pub(crate) fn free_for(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
+        let claims = self.live_claims();
         let taken = |gpu: &Gpu| {
             claims
                 .iter()
@@ -106,29 +112,33 @@ impl Gpus {
             .map(<[_]>::to_vec)
     }
 
-    /// What one run could get once all tasks have ended, if the leader, which adds shares up, would give it more.
+    /// What one run could get once this node's tasks have ended, if the leader would give it more: that adds shares up, and knows of no
+    /// other node's claims.
     pub(crate) fn largest_piece(&self) -> Option<MilliGpu> {
-        let lasting = Vec::from_iter(
-            self.claims()
-                .filter(|(_, claim)| claim.is_of_sandbox && claim.node == self.node),
-        );
-        let taken = |gpu: &Gpu| {
-            lasting
-                .iter()
-                .filter(|(_, claim)| claim.files.contains(&gpu.file))
-                .map(|(_, claim)| claim.share)
-                .sum()
+        let claims = self.live_claims();
+        let free = |with_others: bool| {
+            let lasting = claims.iter().filter(move |claim| {
+                if claim.node == self.node {
+                    claim.is_of_sandbox
+                } else {
+                    with_others
+                }
+            });
+            self.all.iter().map(move |gpu| {
+                MilliGpu::ONE.0.saturating_sub(
+                    lasting
+                        .clone()
+                        .filter(|claim| claim.files.contains(&gpu.file))
+                        .map(|claim| claim.share)
+                        .sum(),
+                )
+            })
         };
-        let free = || {
-            self.all
-                .iter()
-                .map(|gpu| MilliGpu::ONE.0.saturating_sub(taken(gpu)))
-        };
-        let piece = free()
+        let piece = free(true)
             .filter(|free| *free == MilliGpu::ONE.0)
             .sum::<u32>()
-            .max(free().max()?);
-        (piece < free().sum()).then_some(MilliGpu(piece))
+            .max(free(true).max()?);
+        (piece < free(false).sum()).then_some(MilliGpu(piece))
     }
 
     /// Gives a launch its GPUs; false while there are none to give.

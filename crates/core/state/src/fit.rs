@@ -24,7 +24,7 @@ pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
 }
 
-const NO_FOLDERS: &str = "does not allow tasks to see its folders (`volumes`); it does when it is started with --allow-plain";
+const NO_FOLDERS: &str = "does not allow tasks to see its folders (`volumes`); it does when it is started with --allow-plain, and offers one by name with --volume NAME=DIR";
 
 /// Which of these volumes and devices `node` does not give, for people.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<String> {

@@ -58,3 +58,15 @@ sb exec -u user box -- true || test $UID != 0
 same "$(stat -c %u sets sets/a | uniq)" $UID"#,
     );
 }
+
+#[test]
+fn tasks_find_the_node_that_has_a_path() {
+    bash(
+        r#"mkdir -p sets/a; server --allow-plain
+# Only root can hide a folder from a worker that still makes sandboxes.
+if [ $UID = 0 ]; then prismd() { exec unshare --mount sh -c 'mount -t tmpfs none sets; exec prismd "$@"' - "$@"; }; fi
+worker far --allow-plain
+job 'array: 12' 'volumes: [sets/a]' 'command: ls a'
+fails 'the node has no' job 'array: 12' 'volumes: [/srv/on-no-node]' 'command: ls'"#,
+    );
+}

@@ -142,6 +142,21 @@ pub(super) fn lost(
     job.set(record.index, cell.retrying(Reason::Lost, now.after(wait)));
 }
 
+/// Whether its node lacked the path of a volume, and another is left to try. Nothing has run, so that uses up no retry.
+fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, detail: &str) -> bool {
+    let is_lacking = |volume: &prism_spec::VolumeSpec| {
+        detail.contains(&format!("show {}: No such file", volume.path))
+    };
+    let mut able = state.nodes().filter(|node| {
+        node.is_open()
+            && spec.resources.fits(&node.record.capacity)
+            && crate::misfit(&node.record, spec).is_none()
+    });
+    spec.volumes.iter().any(is_lacking)
+        && u32::from(cell.losses) < JobSpec::LOSSES_MAX
+        && able.nth(usize::from(cell.losses) / 2 + 1).is_some()
+}
+
 /// A failure: tried again after a while as long as there are retries left.
 pub(super) fn failed(
     d: &mut Draft<'_>,
@@ -150,9 +165,13 @@ pub(super) fn failed(
     record: ResultRecord,
     why: Reason,
 ) {
-    let now = d.now;
+    let (now, state) = (d.now, d.state);
     let Some(job) = d.job(id) else { return };
     let spec = &job.job.spec;
+    if why == Reason::StartFailed && may_find_volume(state, spec, cell, &record.report.detail) {
+        cell.losses += 1;
+        return job.set(record.index, cell.retrying(why, now.after(Millis(0))));
+    }
     let failures = u32::from(cell.failures) + 1;
     cell.failures = cell.failures.saturating_add(1);
     let detail = describe(&record, why);

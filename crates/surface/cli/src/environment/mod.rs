@@ -58,7 +58,7 @@ fn note_missing_of(
         .find(is_lacking)
     {
         return out.note(&format!(
-            "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits"
+            "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits; a node offers its own with prismd --volume NAME=DIR, for `volumes: [{{name: NAME}}]`"
         ));
     }
     if said(NO_FILE) && said(&["/dev/fd/"]) {

@@ -157,11 +157,7 @@ pub(super) fn collect(
                     )),
                 }
             }
-            listed += if by.is_empty() {
-                0
-            } else {
-                ENTRY + path.as_os_str().len()
-            };
+            listed += by.first().map_or(0, |_| ENTRY + path.as_os_str().len());
             if listed > LIST_MAX || bytes > bytes_max {
                 return Err(io::Error::other(
                     "they are more than its `disk`, or than about 40,000 files: pack many into an archive",

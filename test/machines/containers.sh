@@ -144,7 +144,7 @@ verdict "tasks see what is mounted in the container later" timeout 120 docker ru
     mount -t tmpfs later /mnt; touch /mnt/there; prismctl run --isolation none -- ls /mnt/there'
 verdict "a job that is too large for the container is not sent to --local" timeout 120 docker run --rm --network none --memory 1g \
     --security-opt seccomp=unconfined prism-checks:image sh -ec 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
-    prismctl run --memory 2Gi -- true 2> /tmp/said & until grep "has only" /tmp/said; do sleep 0.2; done; grep "ask for less" /tmp/said'
+    prismctl run --memory 2Gi -- true 2> /tmp/said || grep "has only" /tmp/said; grep "ask for less" /tmp/said'
 verdict "a server offers the disk that has become free" timeout 120 docker run --rm --network none --security-opt seccomp=unconfined \
     --tmpfs /var/lib/prism:size=400m,exec prism-checks:image sh -ec 'head -c 200M /dev/zero > /var/lib/prism/large
     prismd --bootstrap --allow-plain --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done

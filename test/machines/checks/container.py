@@ -360,10 +360,11 @@ def no_sandboxes():
 def refusal():
     run("prismctl example hello-job; nohup prismd dev > server 2>&1 & echo $! > pid")
     until(lambda: "ended with 0" in run("prismctl info > /dev/null; echo ended with $?"), "a server")
-    run("prismctl job submit hello-job/job.yaml")
+    assert "--allow-plain" in run("prismctl job submit hello-job/job.yaml", status=2)
+    run("prismctl job submit --queue hello-job/job.yaml")
     until(lambda: "--allow-plain" in run("prismctl explain hello"), "an explanation that names the flag")
     assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
-    assert "says of sandbox: make a user namespace" in run("prismctl job submit hello-job/job.yaml --name other 2>&1")
+    assert "says of sandbox: make a user namespace" in run("prismctl job submit hello-job/job.yaml --queue --name other 2>&1")
     assert "running here instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
     assert "without this server, such as command" in run("prismctl job ls")

@@ -129,9 +129,19 @@ pub async fn send(
 pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value, Failure> {
     match server.ask(ask.clone().query("fit", !queue)).await {
         // A server of an earlier version.
-        Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => server.ask(ask).await,
-        Err(e) if queue && e.message().contains("no machine that is there") => Err(e.next("a new managed volume needs its node now, also with --queue")),
-        Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => Err(e.next("--queue lets it wait for another machine; `prismctl run --local` runs a job without the server")),
+        Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => {
+            server.ask(ask).await
+        }
+        Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => {
+            let way = if queue {
+                "a new managed volume needs its node now, also with --queue"
+            } else if e.message().contains("has only") {
+                "ask for less, or let it wait for a larger machine with --queue"
+            } else {
+                "--queue lets it wait for another machine; `prismctl run --local` needs no server"
+            };
+            Err(e.next(way))
+        }
         answer => answer,
     }
 }

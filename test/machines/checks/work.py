@@ -139,8 +139,9 @@ def unkillable():
 
 PROJECT = """set -e; mkdir -p project/src tools/bin; cd project; echo sent > src/a
 printf '#!/bin/sh\\necho tool\\n' > ../tools/bin/own; chmod +x ../tools/bin/own
-echo hidden | prismctl secret set --local key
-prismctl run --local - > /dev/null; cat prism-outputs/*/out/*"""
+export XDG_CONFIG_HOME=$(mktemp -d); echo hidden | prismctl secret set --local key
+prismctl run --local - > /dev/null; prismctl secret rm --local key; cat prism-outputs/*/out/*
+rm -r prism-outputs $XDG_CONFIG_HOME"""
 
 
 @check("a project has its tools, secret, volume and network, and its files come back", SANDBOXES)

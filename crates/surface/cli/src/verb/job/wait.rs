@@ -194,7 +194,7 @@ impl Follow {
         id: &str,
         often: Duration,
     ) -> Result<JobState, Failure> {
-        let (mut sweep, mut told) = (true, None);
+        let (mut sweep, mut told) = (self.live.is_some(), None);
         let (began, mut waited) = (Instant::now(), None);
         loop {
             let asked = Instant::now();

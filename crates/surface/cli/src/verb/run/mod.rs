@@ -241,19 +241,12 @@ async fn on_server(
         upstream: after::upstream(server, &submission.spec).await?,
     };
     let id = drive.start(args.new, false).await?;
-    if let Some(why) = job::never(&id, server).await {
-        let way = match submission
-            .spec
-            .resources
-            .fits(&prism_node::capacity(&home.root))
-        {
-            true => "--local runs it without the server",
-            false => "it is too large for this machine too: ask for less",
-        };
-        out.note(&format!("{why}; {way}"));
-    }
     home.watch(&id);
-    let over = interruptible(drive.until_over(&id, &mut Unprinted::default())).await;
+    let mut rest = Unprinted::default();
+    let over = tokio::select! {
+        over = interruptible(drive.until_over(&id, &mut rest)) => over,
+        never = note_never(&drive, &id, home) => match never {},
+    };
     if over.as_ref().is_err_and(Failure::is_quiet) {
         home.unwatch(&id);
     }
@@ -272,6 +265,20 @@ async fn on_server(
             Ok(Exit::Interrupted)
         }
     }
+}
+
+/// Says so if no node could ever run it. What is over in a moment is not asked about.
+async fn note_never(drive: &Drive<'_>, id: &str, home: &Home) -> std::convert::Infallible {
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    if let Some(why) = job::never(id, drive.server).await {
+        let asked = drive.submission.spec.resources;
+        let way = match asked.fits(&prism_node::capacity(&home.root)) {
+            true => "--local runs it without the server",
+            false => "it is too large for this machine too: ask for less",
+        };
+        drive.out.note(&format!("{why}; {way}"));
+    }
+    std::future::pending().await
 }
 
 /// How a run ends of whose output a part was dropped: what is not all of it is no success.

@@ -29,10 +29,10 @@ pub async fn reachable(
 ) -> Result<Option<Server>, Failure> {
     let probe = Server::new(&target, globals.patience().min(PROBE), out)?;
     let client = probe.client();
-    let asked = match client.health().await {
+    let asked = match target.may_be_gone() {
         // Only a node that knows the token is the one that made it.
-        Ok(_) if target.may_be_gone() => client.cluster().await.map(drop),
-        other => other.map(drop),
+        true => client.cluster().await.map(drop),
+        false => client.health().await.map(drop),
     };
     let Err(error) = asked else {
         return Server::new(&target, globals.patience(), out)

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::Scale;
 use crate::host::cpus;
 use crate::shell::Shell;
-use crate::stats::{median, round};
+use crate::stats::round;
 
 const PREPARE: &str = "prismctl example turbine; cd turbine; ln -s /opt/prism-test/venv .venv; .venv/bin/python simulate.py; .venv/bin/python train.py";
 const PRISM: &str = "cd turbine; prismctl run --new sweep.yaml";
@@ -16,12 +16,17 @@ const PARALLEL: &str = "cd turbine; OMP_NUM_THREADS=1 parallel -j $(nproc) \
 pub fn run(scale: Scale) -> Result<Value> {
     let (shell, mut parallel, mut prism) = (Shell::new()?, Vec::new(), Vec::new());
     shell.time(PREPARE)?;
-    for _ in 0..scale.pick(5, 1) {
-        parallel.push(shell.time(PARALLEL)?);
-        prism.push(shell.time(PRISM)?);
+    for turn in 0..scale.pick(8, 1) {
+        // Each is first as often: the speed of a shared machine drifts.
+        let mut sides = [(PARALLEL, &mut parallel), (PRISM, &mut prism)];
+        sides.rotate_left(turn % 2);
+        for (lines, times) in sides {
+            times.push(shell.time(lines)?.as_secs_f64());
+        }
     }
     eprintln!("parallel {parallel:.1?}, Prism {prism:.1?}");
-    let [parallel, prism] = [parallel, prism].map(|times| median(times).as_secs_f64());
+    let mean = |times: Vec<f64>| times.iter().sum::<f64>() / times.len() as f64;
+    let [parallel, prism] = [parallel, prism].map(mean);
     Ok(
         json!({"at_once": cpus(), "quick": scale.quick, "parallel_s": round(parallel), "prism_s": round(prism), "ratio": round(prism / parallel)}),
     )

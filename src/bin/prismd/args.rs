@@ -105,6 +105,16 @@ pub(crate) struct Args {
     /// Authorities above it (PEM), shown along, so that clients may pin one
     #[arg(long, global = true, env = "PRISM_TLS_CA", value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
+    /// Let pages of these origins ask the API from a browser, such as http://localhost:3000
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_CORS_ORIGINS",
+        value_name = "ORIGINS",
+        value_delimiter = ',',
+        alias = "cors-origin"
+    )]
+    pub(crate) cors_origins: Option<Vec<String>>,
     /// Directory for everything this node keeps [default: per user, /var/lib/prism for root]
     #[arg(long, global = true, env = "PRISM_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,

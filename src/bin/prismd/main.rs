@@ -227,6 +227,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.tls = settings.tls.clone();
     config.retention = settings.retention;
     config.offers = settings.offers.clone();
+    config.cors_origins = settings.cors_origins.clone();
     config.allow_plain = settings.allow_plain;
     config.pressure_threshold = settings.pressure_threshold;
     config.serf = settings.serf;

@@ -187,6 +187,7 @@ struct File {
     tls_ca: Option<PathBuf>,
     data_dir: Option<PathBuf>,
     labels: BTreeMap<String, String>,
+    cors_origins: Vec<String>,
     allow_plain: Option<bool>,
     pressure_threshold: Option<f64>,
     log_level: Option<String>,
@@ -203,7 +204,8 @@ struct File {
     unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 22] = [
+const FILE_KEYS: [&str; 23] = [
+    "cors_origins",
     "bootstrap",
     "role",
     "serf",
@@ -267,6 +269,7 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
+    pub(crate) cors_origins: Vec<prism_node::CorsOrigin>,
     pub(crate) offers: prism_node::Offers,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
@@ -340,6 +343,7 @@ impl Settings {
             tls,
             data_dir: data_dir(args.data_dir.or(file.data_dir), mode)?,
             labels,
+            cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
@@ -347,6 +351,12 @@ impl Settings {
             log_json: log_json(args.log_format.or(file.log_format))?,
         })
     }
+}
+
+fn origins(given: &[String]) -> Result<Vec<prism_node::CorsOrigin>, String> {
+    let said = given.iter().filter(|text| !text.trim().is_empty());
+    said.map(|text| text.parse().map_err(|why| format!("--cors-origins: {why}")))
+        .collect()
 }
 
 fn log_level(given: Option<String>) -> Result<String, String> {

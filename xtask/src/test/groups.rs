@@ -162,6 +162,13 @@ pub const GROUPS: &[Group] = &[
         run: machines::run,
     },
     Group {
+        name: "clients",
+        about: "the API through nginx, a browser, generated clients and a fuzzer",
+        needs_build: true,
+        lane: Lane::Third,
+        run: clients,
+    },
+    Group {
         name: "containers",
         about: "Prism in plain Docker containers",
         needs_build: true,
@@ -172,6 +179,7 @@ pub const GROUPS: &[Group] = &[
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
+    Clients,
     Programs,
     Unit,
     StoreCrash,
@@ -206,6 +214,7 @@ fn kind(program: &TestProgram) -> Kind {
     match program.package.as_str() {
         "prism-e2e" if program.target == "etcd" => Kind::StoreEtcd,
         "prism-e2e" if program.target == "programs" => Kind::Programs,
+        "prism-e2e" if program.target == "http_api" => Kind::Clients,
         "prism-e2e" if program.target == "lan" => Kind::Lan,
         "prism-e2e" if OF_CLUSTERS.contains(&program.target.as_str()) => Kind::Cluster,
         "prism-e2e" if OF_NETWORKS.contains(&program.target.as_str()) => Kind::Networks,
@@ -429,6 +438,15 @@ fn programs(session: &Session<'_>) -> Result<Outcome> {
             "no {name} in /usr; sudo scripts/setup-test-host installs it"
         ))),
         None => session.tests(&of(session, Kind::Programs)?, As::Caller),
+    }
+}
+
+fn clients(session: &Session<'_>) -> Result<Outcome> {
+    match std::path::Path::new("/opt/prism-test/clients").exists() {
+        true => session.tests(&of(session, Kind::Clients)?, As::Caller),
+        false => Ok(Outcome::Skipped(
+            "no clients; sudo scripts/setup-test-host installs them".to_owned(),
+        )),
     }
 }
 

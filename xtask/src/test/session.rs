@@ -186,8 +186,8 @@ impl<'a> Session<'a> {
             .arg("--quiet")
             .env("PRISM_TEST_ROOT_ONLY", "1")
             .env_remove("CARGO");
-        if ["operations", "vault"].contains(&program.target.as_str()) {
-            // They wait for leases and elections nearly all of the time.
+        if ["http_api", "operations", "vault"].contains(&program.target.as_str()) {
+            // They wait for leases, elections and timeouts nearly all of the time.
             command.arg("--test-threads=4");
         }
         at_home(&mut command, &home);

@@ -14,7 +14,7 @@ const RINGS: &[&str] = &[
     "crates/surface/",
 ];
 
-/// Who may use whom within a ring. An engine uses only `prism-sys` and the failpoints of its ring, and wiring is left to
+/// Who may use whom within a ring. An engine uses only `prism-sys`, the HTTP client and the failpoints of its ring, and wiring is left to
 /// `prism-node`.
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-spec", &["prism-types"]),
@@ -26,6 +26,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-store-kit", &["prism-store"]),
     ("prism-sandbox", &["prism-sys", "prism-faults"]),
+    ("prism-content", &["prism-http"]),
     ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-identity"]),

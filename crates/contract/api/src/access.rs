@@ -32,6 +32,7 @@ wire! {
         /// Only so; in every way that the role allows when left out.
         pub verbs: Option<Vec<Verb>>,
         /// How long it is good, such as `90d`; for ever when left out.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub expires_in: Option<String>,
         /// Whether it may run jobs with `isolation: none` or `volumes`, which have the rights of a node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -267,6 +267,7 @@ wire! {
     #[request]
     pub struct LabelsBody {
         /// Labels that it gets; they count above those that it gives itself.
+        #[serde(default, deserialize_with = "crate::lenient::table")]
         pub set: Option<Labels>,
         /// Keys of those that it loses.
         pub remove: Option<Vec<String>>,
@@ -276,6 +277,7 @@ wire! {
     #[request]
     pub struct DrainBody {
         /// How long what runs may go on, such as `10m`, `0` for not at all, or `none` for until it ends by itself; 1 h when left out.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub deadline: Option<String>,
     }
 

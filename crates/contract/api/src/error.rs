@@ -73,3 +73,19 @@ pub const fn status_of(reason: Reason) -> u16 {
         | Reason::Issuer => 503,
     }
 }
+
+/// How long a `Retry-After` header says to wait: seconds, or until a date.
+pub fn retry_after(header: &str, now: std::time::SystemTime) -> Option<std::time::Duration> {
+    let until = || {
+        httpdate::parse_http_date(header)
+            .ok()?
+            .duration_since(now)
+            .ok()
+    };
+    header
+        .trim()
+        .parse::<u32>()
+        .ok()
+        .map(|seconds| std::time::Duration::from_secs(seconds.into()))
+        .or_else(until)
+}

@@ -20,8 +20,10 @@ wire! {
         /// Its id, 1 to 26 of `[a-z0-9-]`; made by the server unless said. Starting the same id again answers with what is there.
         pub id: Option<String>,
         /// Program and arguments.
+        #[serde(deserialize_with = "crate::lenient::list")]
         pub argv: Vec<String>,
         /// Environment on top of the sandbox's.
+        #[serde(default, deserialize_with = "crate::lenient::table")]
         pub env: Option<Labels>,
         /// Working directory: absolute, beneath `~`, or beneath `/work`.
         pub cwd: Option<String>,
@@ -30,6 +32,7 @@ wire! {
         /// Terminal, if it wants one.
         pub tty: Option<TtySize>,
         /// Wall time, such as `30s`; no limit when left out or `0`.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub timeout: Option<String>,
         /// Whose it is: a name or number in the sandbox, with `:group` or without; root unless said.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,6 +104,7 @@ wire! {
     #[request]
     pub struct SignalBody {
         /// Its name or number: `TERM`, `SIGTERM` or `15`.
+        #[serde(deserialize_with = "crate::lenient::text")]
         pub signal: String,
     }
 }

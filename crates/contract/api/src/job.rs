@@ -78,7 +78,7 @@ wire! {
         pub started: Option<TimeMs>,
         /// When it was over.
         pub finished: Option<TimeMs>,
-        /// Its whole spec; only when one job is asked for.
+        /// Its spec as it is stored, with times in milliseconds; only when one job is asked for. `POST /jobs` takes it, unless it says `shortened`.
         pub spec: Option<Value>,
     }
 

@@ -21,12 +21,14 @@ wire! {
         /// How many machines may join with it; one when left out.
         pub uses: Option<u32>,
         /// How long it is good, such as `1h`, at most `30d`; an hour when left out.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub expires_in: Option<String>,
         /// The only name that may join with it.
         pub name: Option<Name>,
         /// What joins with it; a worker when left out.
         pub role: Option<MemberRole>,
         /// Labels that whoever joins gets, above its own.
+        #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<Labels>,
         /// Where whoever joins may be, such as `10.0.0.0/8`; anywhere when left out.
         pub from: Option<Vec<String>>,
@@ -141,6 +143,7 @@ wire! {
         /// Only so; in every way that the role allows when left out.
         pub verbs: Option<Vec<Verb>>,
         /// How long it is good, such as `30d`, at most `90d`.
+        #[serde(deserialize_with = "crate::lenient::text")]
         pub expires_in: String,
         /// Whether it may run jobs with `isolation: none` or `volumes`, which have the rights of a node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]

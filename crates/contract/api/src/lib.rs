@@ -16,6 +16,7 @@ mod exec;
 mod files;
 mod job;
 mod join;
+mod lenient;
 mod namespace;
 mod openapi;
 mod route;
@@ -23,6 +24,7 @@ mod row;
 mod sandbox;
 mod sweep;
 mod table;
+mod webhook;
 
 pub use access::{
     AuditCheck, AuditView, CandidateView, EventPage, EventView, ExplainView, HealthView, ImageLoad,
@@ -37,7 +39,7 @@ pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
     VolumeCreate, VolumeView,
 };
-pub use error::{ErrorBody, status_of};
+pub use error::{ErrorBody, retry_after, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
 pub use files::{
     ChannelOpen, ChannelTaken, ChannelView, FileEntryView, FileList, FileType, SnapshotView,
@@ -58,6 +60,7 @@ pub use sweep::{
     SweepSummary, SweepView,
 };
 pub use table::ROUTES;
+pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 
 /// Where every versioned route lives.
 pub const PREFIX: &str = "/api/v1";

@@ -52,10 +52,13 @@ wire! {
     #[request]
     pub struct RetentionChange {
         /// How long after its end, such as `90d`, or `forever`.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep: Option<String>,
         /// How many finished jobs, or `none` for no limit.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep_jobs: Option<String>,
         /// How much of their specs, results and files, such as `1Gi`, or `none`.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep_size: Option<String>,
     }
 

@@ -75,6 +75,12 @@ pub enum ParamKind {
     Text,
     /// One of these words.
     Choice(&'static [&'static str]),
+    /// Any of these words: with commas between, or repeated.
+    Choices(&'static [&'static str]),
+    /// Any text; may be repeated.
+    Texts,
+    /// A moment: RFC 3339, a date, or Unix milliseconds.
+    Time,
 }
 
 /// A query parameter.
@@ -163,6 +169,36 @@ impl Route {
     /// Whether it changes something, and so takes an `Idempotency-Key`.
     pub const fn changes(&self) -> bool {
         !matches!(self.method, Method::Get)
+    }
+
+    /// Whether it can answer with server-sent events.
+    pub fn has_events(&self) -> bool {
+        self.query.iter().any(|param| param.name == "access_token")
+    }
+
+    /// Whether what it is about has an `ETag`, so that a change may come with `If-Match` or `If-None-Match`.
+    pub const fn has_etag(&self) -> bool {
+        use Op::*;
+        matches!(
+            self.op,
+            NamespaceGet
+                | NamespacePut
+                | NamespaceRetention
+                | NamespaceRemove
+                | FileGet
+                | FilePut
+                | FileDelete
+                | SecretGet
+                | SecretSet
+                | SecretRemove
+                | WebhookGet
+                | WebhookPut
+                | WebhookRemove
+                | NodeGet
+                | NodeLabel
+                | VolumePut
+                | VolumeRemove
+        )
     }
 
     /// The guard: whether a token with this role and scope may. Which things are there for it is the handler's part, by
@@ -464,4 +500,16 @@ NodeLabel,
     ImageRemove,
     /// What the name of an image means now.
     ImageGet,
+    /// `GET /jobs/{id}/submission`
+    JobSubmissionGet,
+    /// `GET /webhooks`
+    WebhookList,
+    /// `GET /webhooks/{name}`
+    WebhookGet,
+    /// `PUT /webhooks/{name}`
+    WebhookPut,
+    /// `DELETE /webhooks/{name}`
+    WebhookRemove,
+    /// `POST /webhooks/{name}/test`
+    WebhookTest,
 }

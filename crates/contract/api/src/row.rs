@@ -12,7 +12,7 @@ pub(crate) const fn param(name: &'static str, kind: ParamKind, doc: &'static str
 pub(crate) const LIMIT: Param = param(
     "limit",
     ParamKind::Integer(LIMIT_MAX as u64),
-    "most items in the answer",
+    "most items in the answer: 100 unless said, and never more than 1000",
 );
 pub(crate) const FIT: Param = param(
     "fit",
@@ -26,7 +26,7 @@ pub(crate) const CURSOR: Param = param(
 );
 pub(crate) const LABEL: Param = param(
     "label",
-    ParamKind::Text,
+    ParamKind::Texts,
     "only items with this label, `key=value`; may be repeated",
 );
 pub(crate) const NAMESPACE: Param =
@@ -64,7 +64,7 @@ pub(crate) const TASKS: Param = param(
 );
 pub(crate) const TASK_STATE: Param = param(
     "state",
-    ParamKind::Choice(&[
+    ParamKind::Choices(&[
         "QUEUED",
         "ASSIGNED",
         "RUNNING",
@@ -73,11 +73,11 @@ pub(crate) const TASK_STATE: Param = param(
         "RETRYING",
         "CANCELLED",
     ]),
-    "only tasks in this state",
+    "only tasks in one of these states",
 );
 pub(crate) const JOB_STATE: Param = param(
     "state",
-    ParamKind::Choice(&[
+    ParamKind::Choices(&[
         "QUEUED",
         "RUNNING",
         "COMPLETED",
@@ -85,12 +85,44 @@ pub(crate) const JOB_STATE: Param = param(
         "PARTIALLY_COMPLETED",
         "CANCELLED",
     ]),
-    "only those in this state",
+    "only those in one of these states",
 );
 pub(crate) const OWNER: Param = param(
     "owner",
     ParamKind::Text,
     "only those made with a token of this name or id",
+);
+pub(crate) const ORDER: Param = param(
+    "order",
+    ParamKind::Choice(&["asc", "desc"]),
+    "`asc` is oldest first, `desc` newest first",
+);
+pub(crate) const CREATED_AFTER: Param = param(
+    "created_after",
+    ParamKind::Time,
+    "only those from then or later",
+);
+pub(crate) const CREATED_BEFORE: Param =
+    param("created_before", ParamKind::Time, "only earlier ones");
+pub(crate) const WAIT: Param = param(
+    "wait",
+    ParamKind::Duration(600),
+    "answer when it is over, or as it is after this time, such as 60s; at most 10m",
+);
+pub(crate) const ACCESS_TOKEN: Param = param(
+    "access_token",
+    ParamKind::Text,
+    "a viewer's or submitter's token, for a browser's EventSource, which sends no header",
+);
+pub(crate) const LAST_EVENT: Param = param(
+    "last_event_id",
+    ParamKind::Text,
+    "of server-sent events: go on after this one; the header Last-Event-ID counts above it",
+);
+pub(crate) const OUTPUT_FORMAT: Param = param(
+    "format",
+    ParamKind::Choice(&["raw", "sse"]),
+    "bytes, or server-sent events; counts above Accept",
 );
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];
 pub(crate) const LIST_JOBS: &[Param] = &[
@@ -99,6 +131,19 @@ pub(crate) const LIST_JOBS: &[Param] = &[
     LABEL,
     NAMESPACE,
     JOB_STATE,
+    ORDER,
+    CREATED_AFTER,
+    CREATED_BEFORE,
+    param(
+        "finished_after",
+        ParamKind::Time,
+        "only those that ended then or later",
+    ),
+    param(
+        "finished_before",
+        ParamKind::Time,
+        "only those that ended earlier",
+    ),
     OWNER,
     param("name", ParamKind::Text, "only those with this name"),
     param("group", ParamKind::Text, "only those of this group"),
@@ -123,7 +168,7 @@ pub(crate) const fn row(
             (Reach::Namespaced, &[WITHIN])
         }
         Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => (Reach::Namespaced, &[]),
-        Noun::Secrets | Noun::Volumes => (Reach::Namespaced, &[WITHIN]),
+        Noun::Secrets | Noun::Volumes | Noun::Webhooks => (Reach::Namespaced, &[WITHIN]),
         Noun::Tokens | Noun::Events | Noun::Namespaces => (Reach::Namespaced, &[]),
         Noun::Members | Noun::JoinTokens => (Reach::Cluster, &[]),
         Noun::Server | Noun::Cluster | Noun::Nodes | Noun::Images => match method {
@@ -144,7 +189,7 @@ pub(crate) const fn row(
         request: Payload::Empty,
         request_optional: false,
         body_max: BODY_MAX,
-        success: 200,
+        success: 204,
         answer: Payload::Empty,
         or_answer: None,
     }
@@ -214,6 +259,9 @@ impl Route {
 
     pub(crate) const fn answers(mut self, answer: Payload) -> Self {
         self.answer = answer;
+        if self.success == 204 {
+            self.success = 200;
+        }
         self
     }
 

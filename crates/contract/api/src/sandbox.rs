@@ -81,6 +81,7 @@ wire! {
     #[request]
     pub struct TimeoutBody {
         /// Such as `30m`; for ever when left out or `0`.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub timeout: Option<String>,
     }
 }

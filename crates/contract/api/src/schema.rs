@@ -14,6 +14,17 @@ use serde_json::{Value, json};
 /// Named schemas, as `components.schemas` of the document.
 pub type Definitions = BTreeMap<String, Value>;
 
+/// Puts a schema among the named ones, which generators make a type of, and refers to it.
+pub(crate) fn named(name: &str, schema: Value, defs: &mut Definitions) -> Value {
+    defs.insert(name.to_owned(), schema);
+    json!({"$ref": format!("#/components/schemas/{name}")})
+}
+
+/// A text, for which a number may stand. Of a union of types generators would make a class to be wrapped around each value.
+pub(crate) fn scalar(doc: &str) -> Value {
+    json!({"not": {"type": "object"}, "description": doc})
+}
+
 /// A type that can describe its JSON.
 pub trait Described: Sized {
     /// Whether a field of this type may be absent.
@@ -37,14 +48,24 @@ pub struct Page<T> {
 
 impl<T: Described> Described for Page<T> {
     fn schema(defs: &mut Definitions) -> Value {
-        json!({
+        let item = T::schema(defs);
+        let name = format!(
+            "{}Page",
+            item["$ref"]
+                .as_str()
+                .and_then(|to| to.rsplit('/').next())
+                .unwrap_or_default()
+                .trim_end_matches("View")
+        );
+        let page = json!({
             "type": "object",
             "required": ["items", "next"],
             "properties": {
-                "items": {"type": "array", "items": T::schema(defs)},
+                "items": {"type": "array", "items": item},
                 "next": {"type": ["string", "null"], "description": "pass it as cursor to go on; null at the end"},
             },
-        })
+        });
+        named(&name, page, defs)
     }
 
     fn sample() -> Self {
@@ -59,7 +80,14 @@ impl<T: Described> Described for Option<T> {
     const OPTIONAL: bool = true;
 
     fn schema(defs: &mut Definitions) -> Value {
-        json!({"anyOf": [T::schema(defs), {"type": "null"}]})
+        let mut schema = T::schema(defs);
+        if schema["$ref"].is_string() {
+            return json!({"anyOf": [schema, {"type": "null"}]});
+        }
+        if let Some(kind) = schema.get_mut("type") {
+            *kind = json!([kind, "null"]);
+        }
+        schema
     }
 
     fn sample() -> Self {
@@ -95,14 +123,14 @@ plain! {
     String => {"type": "string"}, "text".to_owned();
     bool => {"type": "boolean"}, true;
     u16 => {"type": "integer", "minimum": 0, "maximum": 65535}, 24;
-    u32 => {"type": "integer", "minimum": 0}, 3;
+    u32 => {"type": "integer", "minimum": 0, "maximum": u32::MAX}, 3;
     u64 => {"type": "integer", "minimum": 0}, 4096;
-    i32 => {"type": "integer"}, 9;
+    i32 => {"type": "integer", "format": "int32"}, 9;
     f64 => {"type": "number"}, 0.5;
     Value => {"description": "any JSON value"}, json!({"accuracy": 0.97});
     TimeMs => {"type": "integer", "minimum": 0, "description": "Unix time in milliseconds"}, TimeMs(1_700_000_000_000);
-    MilliCpu => {"type": ["string", "number"], "description": "cores (2, 0.5) or thousandths of a core (500m)"}, MilliCpu(500);
-    Bytes => {"type": ["string", "number"], "description": "bytes (4096) or with a unit (256Mi)"}, Bytes::mib(256);
+    MilliCpu => {"type": "string", "description": "cores (2, 0.5) or thousandths of a core (500m)"}, MilliCpu(500);
+    Bytes => {"type": "string", "description": "bytes (4096) or with a unit (256Mi)"}, Bytes::mib(256);
     Name => {"type": "string", "pattern": "^[a-z0-9-]{1,63}$"}, "sample".parse().expect("a name");
     Labels => {"type": "object", "additionalProperties": {"type": "string"}}, Labels::from([("team".to_owned(), "blue".to_owned())]);
     [f64; 3] => {"type": "array", "items": {"type": "number"}, "minItems": 3, "maxItems": 3}, [0.5, 0.4, 0.3];
@@ -126,9 +154,8 @@ impl Described for Resources {
                 "cpu": MilliCpu::schema(defs),
                 "memory": Bytes::schema(defs),
                 "disk": Bytes::schema(defs),
-                "gpu": {"type": ["string", "number"], "description": "GPUs, or a share of one such as 0.25"},
+                "gpu": {"type": "string", "description": "GPUs, or a share of one such as 0.25"},
             },
-            "additionalProperties": false,
         });
         defs.insert("Resources".to_owned(), schema);
         json!({"$ref": "#/components/schemas/Resources"})

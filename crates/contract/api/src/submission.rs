@@ -2,15 +2,28 @@
 //!
 //! Written by hand, because the reader is one too; `tests/submissions.rs` holds the two together.
 
+use prism_spec::JobSpec;
+use prism_spec::limits::{
+    AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX, LABELS_MAX, LEARNED_MAX,
+    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, RUNNERS_MAX,
+    TASK_TEXT_MAX, VOLUMES_MAX,
+};
 use serde_json::{Map, Value, json};
 
-use crate::{Definitions, Described};
+use crate::Definitions;
+use crate::schema::{named, scalar};
 
 /// Puts the schemas that a submission of this kind needs into `defs`; answers with its name.
 pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
     defs.entry("SubmittedFile".to_owned()).or_insert_with(file);
     defs.entry("SubmittedProgram".to_owned())
         .or_insert_with(program);
+    let arguments = json!({"type": "array", "items": scalar("a text or number"), "minItems": 1, "maxItems": ARGS_MAX});
+    named(
+        "Command",
+        json!({"oneOf": [arguments, {"type": "string"}], "description": "program and arguments; a text is run by /bin/sh -c"}),
+        defs,
+    );
     let name = match kind {
         "job" => "JobSubmission",
         "sweep" => "SweepSubmission",
@@ -31,8 +44,12 @@ fn text(doc: &str) -> Value {
     json!({"type": "string", "description": doc})
 }
 
-fn count(doc: &str, least: u64) -> Value {
-    json!({"type": "integer", "minimum": least, "description": doc})
+fn short_text(doc: &str, most: usize) -> Value {
+    json!({"type": "string", "maxLength": most, "description": doc})
+}
+
+fn count(doc: &str, least: u32, most: u32) -> Value {
+    json!({"type": "integer", "minimum": least, "maximum": most, "description": doc})
 }
 
 fn name(doc: &str) -> Value {
@@ -44,24 +61,33 @@ fn reference(name: &str) -> Value {
 }
 
 fn duration(doc: &str) -> Value {
-    json!({"type": ["string", "integer"], "description": format!("{doc}, such as 90s or 5m; a number is seconds")})
+    scalar(&format!("{doc}, such as 90s or 5m; a number is seconds"))
 }
 
 fn command(doc: &str) -> Value {
-    let list =
-        json!({"type": "array", "items": {"type": ["string", "number", "boolean"]}, "minItems": 1});
-    json!({"anyOf": [list, {"type": "string"}], "description": format!("{doc}; a text is run by /bin/sh -c")})
+    crate::wire::described(reference("Command"), &[doc])
 }
 
-fn table(doc: &str) -> Value {
-    json!({
-        "type": "object", "description": doc,
-        "additionalProperties": {"type": ["string", "number", "boolean"]},
-    })
+fn table(doc: &str, most: usize) -> Value {
+    json!({"type": "object", "description": doc, "additionalProperties": scalar("a text or number"), "maxProperties": most})
 }
 
 fn files(doc: &str) -> Value {
-    json!({"type": "array", "items": reference("SubmittedFile"), "description": doc})
+    json!({"type": "array", "items": reference("SubmittedFile"), "maxItems": FILES_MAX, "description": doc})
+}
+
+fn resources(defs: &mut Definitions) -> Value {
+    let fields = json!({
+        "cpu": scalar("cores (2, 0.5) or thousandths (500m), up to 4096; 1 unless said"),
+        "memory": scalar("bytes, or with a unit; at least 1Mi, 256Mi unless said"),
+        "disk": scalar("bytes, or with a unit such as 2Gi"),
+        "gpu": scalar("GPUs, or a share of one such as 0.25"),
+    });
+    named(
+        "ResourceRequest",
+        object("what it is given, and limited to", &[], fields),
+        defs,
+    )
 }
 
 fn object(doc: &str, required: &[&str], properties: Value) -> Value {
@@ -76,8 +102,8 @@ fn file() -> Value {
         "a file sent along, with its content",
         &["path"],
         json!({
-            "path": text("relative path beneath the working directory"),
-            "mode": {"type": ["string", "integer"], "description": "permission bits in octal"},
+            "path": short_text("relative path beneath the working directory", PATH_MAX),
+            "mode": scalar("permission bits in octal"),
             "content": text("the content, if it is text"),
             "content_base64": text("the content in base 64"),
         }),
@@ -99,27 +125,27 @@ fn program() -> Value {
 fn shared(defs: &mut Definitions) -> Map<String, Value> {
     let fields = json!({
         "namespace": name("whose it is; default unless said"),
-        "env": table("environment; names that start with PRISM_ are refused"),
-        "image": text("root file system: host, a loaded image, or one of a registry"),
-        "resources": prism_types::Resources::schema(defs),
+        "env": table("environment; names that start with PRISM_ are refused", ENV_MAX),
+        "image": short_text("root file system: host, a loaded image, or one of a registry", 256),
+        "resources": resources(defs),
         "volumes": {
             "type": "array", "items": {"type": ["string", "object"], "properties": {
                 "path": text("absolute path on a node that allows plain processes"), "name": name("a node's folder, or a managed volume"),
                 "at": text("where it is seen"), "read_only": {"type": "boolean"},
-                "size": prism_types::Bytes::schema(defs), "keep": {"type": "boolean"},
+                "size": scalar("such as 2Gi"), "keep": {"type": "boolean"},
             }},
-            "description": "folders that it sees; one with a size is made for it, and removed with it unless kept",
+            "maxItems": VOLUMES_MAX, "description": "folders that it sees; one with a size is made for it, and removed with it unless kept",
         },
-        "network": {"type": ["string", "array"], "items": {"type": "string"}, "description": "none, internet, or names and ranges, each with :PORT or without"},
-        "publish": {"type": "array", "items": {"type": ["string", "integer"]}, "description": "TCP ports at its node: 8080, 9000:80, 0.0.0.0:9000:80"},
-        "secrets": {"type": "array", "items": {"type": ["string", "object"], "properties": {
+        "network": {"maxItems": ATTACHED_MAX, "type": ["string", "array"], "items": {"type": "string"}, "description": "none, internet, or names and ranges, each with :PORT or without"},
+        "publish": {"maxItems": ATTACHED_MAX, "type": "array", "items": scalar("a port, or a text"), "description": "TCP ports at its node: 8080, 9000:80, 0.0.0.0:9000:80"},
+        "secrets": {"maxItems": ATTACHED_MAX, "type": "array", "items": {"type": ["string", "object"], "properties": {
             "name": text("which"), "env": text("as this variable"), "file": text("as this file"),
             "host": text("added outside the sandbox to requests for this host"), "header": text("as this header"),
         }}},
-        "devices": {"type": "array", "items": name("a device that its node offers")},
-        "pids": count("most processes and threads", 1),
+        "devices": {"maxItems": ATTACHED_MAX, "type": "array", "items": name("a device that its node offers")},
+        "pids": count("most processes and threads", 1, PIDS_MAX),
         "timeout": duration("longest time; 0 for no limit"),
-        "labels": table("for finding it again"),
+        "labels": table("for finding it again", LABELS_MAX),
     });
     match fields {
         Value::Object(fields) => fields,
@@ -140,20 +166,20 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
     backoff["max"] = duration("longest wait");
     let mut retries = wait();
     retries["max_delay"] = duration("longest wait");
-    retries["max"] = count("how often", 0);
+    retries["max"] = count("how often", 0, JobSpec::RETRIES_MAX);
     let more = json!({
         "group": name("jobs of one group can be waited for together"),
-        "task": text("one sentence: what it is for"),
+        "task": short_text("one sentence: what it is for", TASK_TEXT_MAX),
         "command": command("program and arguments, with placeholders such as {index}"),
         "script": reference("SubmittedFile"),
         "files": files("files for every task"),
         "isolation": {"type": "string", "enum": ["sandbox", "none"]},
         "retries": {
-            "anyOf": [count("how often", 0), object("how often, and how long between", &["max"], retries)],
+            "oneOf": [count("how often", 0, JobSpec::RETRIES_MAX), object("how often, and how long between", &["max"], retries)],
             "description": "how often a failed task is tried again",
         },
         "backoff": object("how long between tries", &[], backoff),
-        "concurrency": count("most tasks at once", 1),
+        "concurrency": count("most tasks at once", 1, u32::MAX),
         "grace": duration("what a task that is ended has to save its work"),
         "file_times": {
             "type": "array", "items": {"type": "integer", "minimum": 0},
@@ -169,12 +195,12 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
             "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
             "description": "files, folders and patterns that are kept of each task's working directory",
         },
-        "repeat": count("with so many seeds", 1),
+        "repeat": count("with so many seeds", 1, REPEAT_MAX),
         "priority": {"type": "integer", "minimum": -100, "maximum": 100},
-        "max_failures": count("failed tasks after which the rest is cancelled", 0),
+        "max_failures": count("failed tasks after which the rest is cancelled", 0, u32::MAX),
         "after": {
             "type": ["string", "array"], "items": {"type": "string"},
-            "description": "jobs or groups that must complete first; with any: before the name, that only have to be over",
+            "maxItems": AFTER_MAX, "description": "jobs or groups that must complete first; with any: before the name, that only have to be over",
         },
     });
     if let Value::Object(more) = more {
@@ -188,10 +214,9 @@ fn job(defs: &mut Definitions) -> Value {
     let task = object(
         "one task",
         &[],
-        json!({"name": name("its name"), "command": command("program and arguments"), "env": table("its environment")}),
+        json!({"name": name("its name"), "command": command("program and arguments"), "env": table("its environment", ENV_MAX)}),
     );
-    let lines =
-        json!({"type": "array", "items": {"type": ["string", "number", "boolean"]}, "minItems": 1});
+    let lines = json!({"type": "array", "items": scalar("a text or number"), "minItems": 1, "maxItems": LISTED_MAX});
     fields.insert("job".to_owned(), name("its name"));
     fields.insert(
         "single_instance".to_owned(),
@@ -199,11 +224,11 @@ fn job(defs: &mut Definitions) -> Value {
     );
     fields.insert(
         "array".to_owned(),
-        count("the same command so many times", 1),
+        count("the same command so many times", 1, JobSpec::TASKS_MAX),
     );
     fields.insert(
         "tasks".to_owned(),
-        json!({"type": "array", "items": task, "minItems": 1, "description": "each task spelled out"}),
+        json!({"type": "array", "items": task, "minItems": 1, "maxItems": LISTED_MAX, "description": "each task spelled out"}),
     );
     fields.insert(
         "map".to_owned(),
@@ -223,11 +248,11 @@ fn job(defs: &mut Definitions) -> Value {
 fn search() -> Value {
     let hyperband = json!({
         "resource": text("the parameter that tells a beam how much it may use"),
-        "min": count("least of it", 1), "max": count("most of it", 1),
-        "factor": count("which part goes on: one in so many", 2), "passes": count("times through all brackets", 1),
+        "min": count("least of it", 1, 1_000_000_000), "max": count("most of it", 1, 1_000_000_000),
+        "factor": count("which part goes on: one in so many", 2, 16), "passes": count("times through all brackets", 1, LEARNED_MAX),
     });
     let population = json!({
-        "size": count("members", 2), "generations": count("beams of each member", 1),
+        "size": count("members", 2, 1_000), "generations": count("beams of each member", 1, LEARNED_MAX),
         "mutate": {"type": "array", "items": text("a parameter that may change")},
     });
     object(
@@ -236,11 +261,11 @@ fn search() -> Value {
         json!({
             "grid": {"type": "boolean"},
             "list": {"type": "array", "items": {"type": "object"}, "minItems": 1},
-            "random": count("points at random", 1),
-            "bayes": count("points, each chosen by the results before it", 1),
+            "random": count("points at random", 1, POINTS_MAX),
+            "bayes": count("points, each chosen by the results before it", 1, LEARNED_MAX),
             "hyperband": object("many with little of a resource, the best with more", &["resource", "max"], hyperband),
             "population": object("population based training", &["size", "generations"], population),
-            "seed": count("the same draws for the same seed", 0),
+            "seed": {"type": "integer", "minimum": 0, "description": "the same draws for the same seed"},
         }),
     )
 }
@@ -248,13 +273,13 @@ fn search() -> Value {
 fn dimension() -> Value {
     json!({
         "description": "a value, a list of values, or one of choice, range, log_range, uniform and log_uniform",
-        "anyOf": [{"type": ["string", "number", "boolean", "null"]}, {"type": "array", "items": {}}, object("", &[], json!({
-            "choice": {"type": "array", "items": {}},
-            "range": {"type": "array", "items": {"type": "integer"}},
-            "log_range": {"type": "array", "items": {"type": "integer"}},
-            "uniform": {"type": "array", "items": {"type": "number"}},
-            "log_uniform": {"type": "array", "items": {"type": "number"}},
-            "steps": count("points on a grid", 1),
+        "oneOf": [{"type": "string"}, {"type": "number"}, {"type": "boolean"}, {"type": "null"}, {"type": "array", "items": {}}, object("", &[], json!({
+            "choice": {"type": "array", "items": {}, "minItems": 1, "maxItems": CHOICES_MAX},
+            "range": {"type": "array", "minItems": 2, "maxItems": 3, "items": {"type": "integer"}},
+            "log_range": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "integer"}},
+            "uniform": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "number"}},
+            "log_uniform": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "number"}},
+            "steps": count("points on a grid", 1, POINTS_MAX),
             "step": {"type": "number", "description": "distance between the values of uniform"},
             "when": {"type": "object", "description": "values of earlier parameters with which it is searched"},
             "else": {"description": "its value in other points"},
@@ -268,30 +293,30 @@ fn sweep(defs: &mut Definitions) -> Value {
         json!({"maximize": text("field of the result"), "minimize": text("field of the result")});
     let halving = object(
         "successive halving",
-        &[],
+        &["rounds"],
         json!({
             "metric": text("field of the lines printed while it runs"),
             "direction": {"type": "string", "enum": ["maximize", "minimize"]},
-            "rounds": count("rungs", 1),
-            "factor": count("which part goes on: one in so many", 2),
-            "first": count("lines before the first rung", 1),
+            "rounds": count("rungs", 1, 16),
+            "factor": count("which part goes on: one in so many", 2, 16),
+            "first": count("lines before the first rung", 1, 1_000_000),
         }),
     );
     let program = reference("SubmittedProgram");
     let mut aggregate = self::program();
-    aggregate["properties"]["resources"] = prism_types::Resources::schema(defs);
+    aggregate["properties"]["resources"] = resources(defs);
     let more = json!({
         "sweep": name("its name"),
-        "runners": {"type": "object", "additionalProperties": program, "description": "runners by name"},
-        "space": {"type": "object", "additionalProperties": dimension(), "description": "parameters by name"},
-        "search": {"anyOf": [{"type": "string", "enum": ["grid"]}, search()]},
+        "runners": {"type": "object", "additionalProperties": program, "maxProperties": RUNNERS_MAX, "description": "runners by name"},
+        "space": {"type": "object", "additionalProperties": dimension(), "maxProperties": PARAMETERS_MAX, "description": "parameters by name"},
+        "search": {"oneOf": [{"type": "string", "pattern": "^grid$"}, search()]},
         "budget": duration("time of the whole, after which it finishes with what it has"),
         "checkpoints": text("one of volumes, as beams see it, in which each has a place for its checkpoint"),
         "objective": object("what is best", &[], metric),
         "early_stop": object("when to give a beam up", &[], json!({
             "halving": halving, "hyperband": halving, "after": duration("time of each beam; what it has reached by then counts"),
         })),
-        "aggregate": {"anyOf": [aggregate, command("runs over results.json")]},
+        "aggregate": {"oneOf": [aggregate, {"type": "string"}, {"type": "array", "items": {}}], "description": "runs over results.json"},
     });
     if let Value::Object(more) = more {
         fields.extend(more);
@@ -310,7 +335,7 @@ fn sandbox(defs: &mut Definitions) -> Value {
     fields.insert("snapshot".to_owned(), text("snapshot to start from"));
     fields.insert(
         "timeout".to_owned(),
-        json!({"anyOf": [duration("its lease of life; 1h unless said, 0 or null for ever"), {"type": "null"}]}),
+        duration("its lease of life; 1h unless said, 0 or null for ever"),
     );
     object("a sandbox", &[], Value::Object(fields))
 }

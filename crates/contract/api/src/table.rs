@@ -5,8 +5,9 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, events, json, lines};
 use crate::row::{
-    CURSOR, FIT, FOLLOW, LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, STREAM, TASK_STATE, TASKS,
-    WITHIN, get, param, post, row,
+    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, FOLLOW, LAST_EVENT, LIMIT, LIST,
+    LIST_JOBS, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, STREAM, TASK_STATE, TASKS, WAIT, WITHIN,
+    get, param, post, row,
 };
 use crate::{
     AuditCheck, CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, ClusterInfo,
@@ -19,6 +20,7 @@ use crate::{
 
 mod data;
 mod sandboxes;
+mod webhooks;
 
 /// Every route there is.
 pub const ROUTES: &[Route] = &{
@@ -26,14 +28,17 @@ pub const ROUTES: &[Route] = &{
         CLUSTER_AND_JOBS.len()
             + sandboxes::ROUTES.len()
             + ADMINISTRATION.len()
-            + data::ROUTES.len()];
+            + data::ROUTES.len()
+            + webhooks::ROUTES.len()];
     let (first, rest) = all.split_at_mut(CLUSTER_AND_JOBS.len());
     let (second, rest) = rest.split_at_mut(sandboxes::ROUTES.len());
-    let (third, fourth) = rest.split_at_mut(ADMINISTRATION.len());
+    let (third, rest) = rest.split_at_mut(ADMINISTRATION.len());
+    let (fourth, fifth) = rest.split_at_mut(data::ROUTES.len());
     first.copy_from_slice(CLUSTER_AND_JOBS);
     second.copy_from_slice(sandboxes::ROUTES);
     third.copy_from_slice(ADMINISTRATION);
     fourth.copy_from_slice(data::ROUTES);
+    fifth.copy_from_slice(webhooks::ROUTES);
     all
 };
 
@@ -162,7 +167,7 @@ const CLUSTER_AND_JOBS: &[Route] = &[
     .takes(Payload::Raw)
     .answers(json::<RestoreView>()),
     get(Op::NodeList, "/api/v1/nodes", Noun::Nodes, "nodes, by name")
-        .query(LIST)
+        .query(&[LIMIT, CURSOR, crate::row::LABEL, NAMESPACE, param("state", ParamKind::Choices(&["HEALTHY", "SUSPECT", "OFFLINE"]), "only those in one of these states")])
         .answers(json::<Page<NodeView>>()),
     get(
         Op::NodeGet,
@@ -243,7 +248,7 @@ post(
     .query(&[
         WITHIN,
         param("hold", ParamKind::Integer(3_600), "seconds for which it is not removed by rule: for who waits for several"),
-        param("wait", ParamKind::Duration(600), "answer when it is over, or as it is after this time, such as 60s; at most 10m"),
+        WAIT,
     ])
     .answers(json::<JobView>()),
     get(
@@ -258,10 +263,18 @@ post(
         Op::JobResults,
         "/api/v1/jobs/{id}/results",
         Noun::Jobs,
-        "its recorded results, one line each, by index",
+        "its recorded results, by index: one line each, unless `format` or Accept asks for JSON",
     )
-    .query(&[WITHIN, TASK_STATE, FOLLOW])
-    .answers(lines::<TaskView>()),
+    .query(&[WITHIN, TASK_STATE, FOLLOW,
+        param("format", ParamKind::Choice(&["ndjson", "json", "sse"]), "lines, one array, or server-sent events; counts above Accept"),
+        param("from", ParamKind::Integer(u32::MAX as u64), "only tasks from this index on"),
+        LAST_EVENT, ACCESS_TOKEN,
+    ])
+    .answers(json::<Vec<TaskView>>())
+    .or(lines::<TaskView>()),
+    get(Op::JobSubmissionGet, "/api/v1/jobs/{id}/submission", Noun::Jobs, "the body that submits a job or sweep again, with all its tasks and files")
+        .role(Role::Submitter)
+        .answers(Payload::AnyJson),
     get(
         Op::JobLogs,
         "/api/v1/jobs/{id}/logs",
@@ -282,6 +295,9 @@ post(
         STREAM,
         OFFSET,
         FOLLOW,
+        OUTPUT_FORMAT,
+        LAST_EVENT,
+        ACCESS_TOKEN,
     ])
     .answers(Payload::Raw),
     post(
@@ -308,7 +324,7 @@ post(
         param("concurrency", ParamKind::Text, "likewise, `concurrency`; `none` for no limit"),
         param("retries", ParamKind::Text, "likewise, `retries`"),
         param("priority", ParamKind::Text, "likewise, `priority`"),
-        param("label", ParamKind::Text, "likewise, KEY=VALUE of a label that it has"),
+        param("label", ParamKind::Texts, "likewise, KEY=VALUE of a label that it has"),
     ])
     .answers(json::<JobView>()),
     post(
@@ -366,7 +382,7 @@ post(
         Noun::Sweeps,
         "a sweep with all its beams, by id, or the newest of a name",
     )
-    .query(&[WITHIN, param(
+    .query(&[WITHIN, WAIT, param(
         "summary",
         ParamKind::Flag,
         "without its beams",
@@ -405,6 +421,7 @@ post(
     ])
     .large()
     .takes(Payload::Spec("sweep"))
+    .optional()
     .answers(json::<SweepView>()),
     post(
         Op::SweepFinish,
@@ -485,7 +502,7 @@ const ADMINISTRATION: &[Route] = &[
         "new",
         ParamKind::Flag,
         "`true`: only if there is none of that name; `false`: only if there is one",
-    )])
+    ), param("merge", ParamKind::Flag, "what the body leaves out stays as it is, and null is no limit")])
     .takes(json::<Quota>())
     .optional()
     .answers(json::<NamespaceView>()),
@@ -601,15 +618,17 @@ const ADMINISTRATION: &[Route] = &[
         param("subject", ParamKind::Text, "only events about this id"),
         param(
             "kind",
-            ParamKind::Text,
+            ParamKind::Texts,
             "only events of this kind, such as `job.completed`, or of this family, such as `job`; `audit` for administrators",
         ),
         NAMESPACE,
         param(
             "follow",
             ParamKind::Flag,
-            "server-sent events, the number as id; `Last-Event-ID` is honoured",
+            "server-sent events, the number as id; `Last-Event-ID` counts above `since`",
         ),
+        param("names", ParamKind::Choice(&["kind", "none", "both"]), "server-sent events are named by their kind, come without a name, or once in each way; `both` for an EventSource, else `kind`"),
+        ORDER, CREATED_AFTER, CREATED_BEFORE, LAST_EVENT, ACCESS_TOKEN,
     ])
     .answers(json::<crate::EventPage>())
     .or(events::<EventView>()),

@@ -107,9 +107,12 @@ use serde_json::{Map, Value, json};
 pub(crate) fn described(mut schema: Value, doc: &[&str]) -> Value {
     if let Value::Object(map) = &mut schema
         && !doc.is_empty()
-        && !map.contains_key("description")
     {
-        map.insert("description".to_owned(), json!(sentence(doc)));
+        let of_type = map
+            .get("description")
+            .and_then(Value::as_str)
+            .map_or(String::new(), |unit| format!(" ({unit})"));
+        map.insert("description".to_owned(), json!(sentence(doc) + &of_type));
     }
     schema
 }

@@ -118,6 +118,13 @@ impl State {
             Change::OwnerRemoved(id) => {
                 self.owners.remove(id);
             }
+            Change::Webhook(r) => drop(
+                self.webhooks
+                    .insert((r.namespace.clone(), r.name.clone()), (**r).clone()),
+            ),
+            Change::WebhookRemoved(namespace, name) => {
+                drop(self.webhooks.remove(&(namespace.clone(), name.clone())))
+            }
             Change::Secret(r) => drop(
                 self.secrets
                     .insert((r.namespace.clone(), r.name.clone()), r.clone()),

@@ -191,6 +191,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         let namespace = record.map(|s| s.spec.namespace.clone());
         (Subject::Sandbox(id), namespace)
     };
+    let namespace = |name: &Name| (Subject::Namespace(name.clone()), Some(name.clone()));
     match command {
         Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
             (Subject::Job(s.id), Some(s.spec.namespace.clone()))
@@ -229,10 +230,10 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
             namespace: name, ..
         })
         | Command::RemoveSecret(name, _)
+        | Command::RemoveWebhook(name, _)
         | Command::EmptyNamespace { name }
-        | Command::RemoveNamespace { name } => {
-            (Subject::Namespace(name.clone()), Some(name.clone()))
-        }
+        | Command::RemoveNamespace { name } => namespace(name),
+        Command::SetWebhook(new) => namespace(&new.namespace),
         Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
             Whom::Node(id) => (Subject::Node(*id), None),
             Whom::Certificate(_) => (Subject::Cluster, None),

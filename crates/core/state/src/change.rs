@@ -33,6 +33,10 @@ pub enum Change {
     Secret(crate::SecretRecord),
     /// A secret is removed.
     SecretRemoved(prism_types::Name, String),
+    /// A webhook is set, or has gone on.
+    Webhook(Box<crate::WebhookRecord>),
+    /// A webhook is removed.
+    WebhookRemoved(prism_types::Name, prism_types::Name),
     /// `meta`.
     Meta(MetaRecord),
     /// `nodes/ID`.

@@ -346,6 +346,8 @@ impl Change {
             Self::BlobRemoved(sha) => delete(key::blob_key(sha)),
             Self::Owner(id, r) => put(key::owner(*id), pack(r)),
             Self::OwnerRemoved(id) => delete(key::owner(*id)),
+            Self::Webhook(r) => put(key::webhook(&r.namespace, &r.name), pack(r)),
+            Self::WebhookRemoved(namespace, name) => delete(key::webhook(namespace, name)),
             Self::Secret(r) => put(key::secret(&r.namespace, &r.name), pack(r)),
             Self::SecretRemoved(namespace, name) => delete(key::secret(namespace, name)),
             Self::Retention(r) => put(key::RETENTION.to_owned(), pack(r)),

@@ -61,6 +61,12 @@ pub enum Command {
     SetSecret(crate::SecretRecord),
     /// Removes a secret of a namespace.
     RemoveSecret(prism_types::Name, String),
+    /// Makes or changes a webhook.
+    SetWebhook(Box<crate::WebhookRecord>),
+    /// Keeps what one was told.
+    AdvanceWebhook(prism_types::Id, crate::WebhookProgress),
+    /// Removes the one of a namespace and name.
+    RemoveWebhook(prism_types::Name, prism_types::Name),
     /// Names the cluster; once.
     Init {
         /// The cluster.

@@ -140,6 +140,15 @@ impl State {
         (sum.count > 0).then_some(sum)
     }
 
+    /// Whether any event of a namespace is kept, which may be gone itself.
+    pub fn has_events_of(&self, namespace: &Name) -> bool {
+        self.index
+            .events
+            .0
+            .keys()
+            .any(|(name, _)| name.as_ref() == Some(namespace))
+    }
+
     /// Whether an event is there for somebody. Who sees all and looks everywhere has the cluster's too, and those of removed namespaces;
     /// others have none of an earlier namespace of the same name.
     pub fn shows_event(&self, sight: &Sight, event: &EventRecord) -> bool {

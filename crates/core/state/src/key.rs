@@ -76,6 +76,10 @@ pub(crate) fn secret(namespace: &Name, name: &str) -> String {
     format!("secrets/{namespace}/{name}")
 }
 
+pub(crate) fn webhook(namespace: &Name, name: &Name) -> String {
+    format!("webhooks/{namespace}/{name}")
+}
+
 pub(crate) fn owner(id: Id) -> String {
     format!("owners/{id}")
 }

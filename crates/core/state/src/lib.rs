@@ -39,6 +39,7 @@ mod sight;
 mod state;
 mod sweep;
 mod view;
+mod webhook;
 
 pub use audit::{AUDIT_PREFIX, Actor, Audit, AuditCheck, Broken, Checked, Origin, audit_digest};
 pub use block::{BLOCK, Block};
@@ -83,3 +84,4 @@ pub use sight::Sight;
 pub use state::{Queued, State};
 pub use sweep::Sweep;
 pub use view::{Desired, DesiredJob, DesiredSandbox, DesiredTask, TaskView};
+pub use webhook::{Delivery, WebhookProgress, WebhookRecord};

@@ -50,6 +50,7 @@ impl State {
         "removed/",
         "history",
         "secrets/",
+        "webhooks/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -197,6 +198,7 @@ impl State {
                 .iter()
                 .map(|(id, r)| Change::Owner(*id, r.clone())),
         );
+        out.extend(self.webhooks().cloned().map(Box::new).map(Change::Webhook));
         out.extend(self.secrets().cloned().map(Change::Secret));
         out.extend(self.retention.map(Change::Retention));
         out.extend(self.removed.values().cloned().map(Change::Removed));
@@ -237,6 +239,7 @@ impl Loaded {
                 .push(Change::Rotation(Box::new(unpack_renewed(key, value)?))),
             "gossip" => self.last.push(Change::Gossip(unpack(key, value)?)),
             "sandboxes" => self.last.push(Change::Sandbox(unpack_sandbox(key, value)?)),
+            "webhooks" => self.last.push(Change::Webhook(unpack(key, value)?)),
             "secrets" => self.last.push(Change::Secret(unpack(key, value)?)),
             "keys" => self
                 .last

@@ -35,6 +35,7 @@ pub struct State {
     pub(crate) removed: BTreeMap<Id, crate::RemovedRecord>,
     pub(crate) history: crate::HistoryRecord,
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
+    pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) index: Index,
 }
 

@@ -6,6 +6,7 @@
 
 mod egress;
 mod env;
+mod event_kinds;
 mod fair;
 mod fault;
 mod grace;
@@ -28,6 +29,7 @@ mod time;
 
 pub use egress::{Destination, EgressRule, HOST_NAMES, PublishedPort, is_private};
 pub use env::Env;
+pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};

@@ -79,6 +79,8 @@ words! {
         Secrets = "secrets",
         /// Managed volumes.
         Volumes = "volumes",
+        /// URLs that are told of events.
+        Webhooks = "webhooks",
     }
 
     /// What is done to it.

@@ -10,7 +10,7 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use url::Url;
 
 use crate::files::invalid;
-use crate::http::{self, Response, retrying};
+use prism_http::{self as http, Response, retrying};
 
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);
 /// A larger file goes in parts of this size, or in 10,000.

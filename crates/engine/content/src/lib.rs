@@ -6,7 +6,6 @@
 
 mod bucket;
 mod files;
-mod http;
 mod images;
 mod registry;
 mod store;
@@ -14,8 +13,8 @@ mod trees;
 
 pub use bucket::Bucket;
 pub use files::{entries, private_dir, replace, sha256_of};
-pub use http::roots_pem;
 pub use images::{IMAGES_SCOPE, ImageCache, Progress};
+pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};
 pub use store::{Peers, Scope, Store};
 pub use trees::Tree;

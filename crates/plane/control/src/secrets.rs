@@ -36,7 +36,9 @@ impl Control {
         let ids: BTreeSet<u64> = self
             .read(|s| {
                 s.secrets()
-                    .filter_map(|secret| key_id(&secret.sealed))
+                    .map(|secret| &secret.sealed)
+                    .chain(s.webhooks().map(|hook| &hook.sealed))
+                    .filter_map(|sealed| key_id(sealed))
                     .collect()
             })
             .await;
@@ -141,11 +143,24 @@ impl Control {
             .read(find)
             .await
             .ok_or_else(|| format!("there is no secret {name}: prismctl secret set {name}"))?;
-        let id = key_id(&secret.sealed).unwrap_or_default();
+        self.unseal(&secret.namespace, name, &secret.sealed).await
+    }
+
+    /// Undoes [`Control::seal`].
+    ///
+    /// # Errors
+    /// When no server has the key.
+    pub async fn unseal(
+        &self,
+        namespace: &Name,
+        name: &str,
+        sealed: &[u8],
+    ) -> Result<Vec<u8>, String> {
+        let id = key_id(sealed).unwrap_or_default();
         let opened = self
             .key(id)
             .await
-            .and_then(|key| key.open(secret.namespace.as_str(), name, &secret.sealed));
+            .and_then(|key| key.open(namespace.as_str(), name, sealed));
         opened.ok_or_else(|| format!("no server has the key of the secret {name}: copy worker/keys/{id:016x} from the data directory of an earlier server, or set the secret again"))
     }
 }

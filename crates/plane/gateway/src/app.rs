@@ -23,8 +23,8 @@ use crate::room::Room;
 use crate::stream::Streams;
 use crate::{
     GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
-    health, images, jobs, join_tokens, logs, namespaces, nodes, peers, pipeline, results,
-    sandboxes, snapshots, submit, sweeps, tasks, tokens,
+    health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results, sandboxes,
+    snapshots, submit, sweeps, tasks, tokens,
 };
 
 /// Shared by every request, whoever leads.
@@ -47,7 +47,10 @@ pub(crate) struct Common {
     pub(crate) streams: Streams,
     /// Places for those who follow: fewer than connections, so that others are still answered.
     pub(crate) followers: Arc<tokio::sync::Semaphore>,
-    pub(crate) snapshot_locks: snapshots::SnapshotLocks,
+    /// Held while one thing is looked at and then changed.
+    pub(crate) locks: crate::locks::Locks,
+    /// Room on disk for bodies that come in.
+    pub(crate) spooled: Room,
     /// The backup that comes in.
     pub(crate) incoming: backups::Incoming,
     pub(crate) address: String,
@@ -95,7 +98,8 @@ impl Common {
             reader: tokio::sync::Mutex::default(),
             answers: Room::new("answers", config.answers_max, config.room_wait),
             streams: Streams::default(),
-            snapshot_locks: snapshots::SnapshotLocks::default(),
+            locks: crate::locks::Locks::default(),
+            spooled: Room::new("uploads", config.spool_max, config.room_wait),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
             )),
@@ -169,7 +173,7 @@ impl App {
 }
 
 /// Goes on when the client hangs up: a node finishes what it was asked, and the audit and the quota must hear of it.
-async fn to_the_end(
+pub(crate) async fn to_the_end(
     work: impl Future<Output = Answered<Response<Body>>> + Send + 'static,
 ) -> Answered<Response<Body>> {
     tokio::spawn(work).await.unwrap_or_else(|_| {
@@ -261,7 +265,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::JobGet => jobs::get(app, &ask).await,
         Op::JobTasks => tasks::list(app, &ask).await,
         Op::JobResults => results::stream(app, &ask).await,
-        Op::JobLogs => logs::job(app, &ask).await,
+        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput => crate::log_events::serve(app, ask).await,
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => jobs::act(app, ask).await,
         Op::JobRemove | Op::SweepRemove => jobs::remove(app, &ask).await,
         Op::SweepSubmit => submit::sweep(app, ask).await,
@@ -275,11 +279,9 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::SandboxGet => sandboxes::get(app, &ask).await,
         Op::SandboxDelete => sandboxes::delete(app, ask).await,
         Op::SandboxTimeout => sandboxes::timeout(app, ask).await,
-        Op::SandboxLogs => logs::sandbox(app, &ask).await,
         Op::ExecStart => execs::start(app, ask).await,
         Op::ExecList => execs::list(app, &ask).await,
         Op::ExecGet => execs::get(app, &ask).await,
-        Op::ExecOutput => logs::exec(app, &ask).await,
         Op::ExecInput => execs::input(app, ask).await,
         Op::ExecSignal => execs::signal(app, &ask).await,
         Op::ExecResize => execs::resize(app, &ask).await,
@@ -307,7 +309,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::NamespaceGet => namespaces::get(app, &ask).await,
         Op::NamespacePut => namespaces::put(app, ask).await,
         Op::NamespaceRetention => namespaces::retention(app, &ask).await,
-        Op::NamespaceRemove => to_the_end(namespaces::remove(app.clone(), ask)).await,
+        Op::NamespaceRemove => namespaces::remove(app.clone(), ask).await,
         Op::CaGet => ca::get(app).await,
         Op::CaDeny | Op::CaAllow | Op::CaIssue | Op::CaRotate => ca::act(app, ask).await,
         Op::JoinTokenCreate => join_tokens::create(app, ask).await,
@@ -332,6 +334,12 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::PullList => crate::pulls::list(app, &ask).await,
         Op::ImageGet => crate::pulls::get(app, &ask).await,
         Op::ImageRemove => crate::pulls::remove(app, &ask).await,
+        Op::JobSubmissionGet => crate::resubmit::get(app, &ask).await,
+        Op::WebhookList => crate::webhooks::list(app, &ask).await,
+        Op::WebhookGet => crate::webhooks::get(app, &ask).await,
+        Op::WebhookPut => crate::webhooks::put(app, &ask).await,
+        Op::WebhookRemove => crate::webhooks::remove(app, &ask).await,
+        Op::WebhookTest => crate::webhooks::test(app, &ask).await,
         Op::ImageList => images::list(app, &ask).await,
     }
 }

@@ -6,6 +6,7 @@ use prism_state::{Actor, IdempotencyKey, Origin, Sight};
 use prism_types::{Name, Reason, nearest};
 use serde::de::DeserializeOwned;
 
+use crate::accept;
 use crate::auth::Caller;
 use crate::effect::Effect;
 use crate::query::Query;
@@ -28,11 +29,9 @@ pub(crate) struct Ask {
     /// Where the connection comes from.
     pub(crate) from: String,
     pub(crate) request_id: String,
-    /// What the client says it takes.
-    pub(crate) accept: String,
-    /// `Range`, and `If-Range`.
-    pub(crate) range: Option<(String, Option<String>)>,
-    pub(crate) last_event_id: Option<u64>,
+    /// The digest that earlier releases kept with its key.
+    pub(crate) digest_of_bytes: Option<[u8; 32]>,
+    pub(crate) headers: axum::http::HeaderMap,
 }
 
 impl Ask {
@@ -108,13 +107,30 @@ impl Ask {
 
     /// The body as JSON of a type.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Answered<T> {
-        if self.body.is_empty() {
+        self.json_of(&self.body)
+    }
+
+    /// The same without fields that only answers have, so that an answer can be sent back.
+    pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> Answered<T> {
+        let mut fields: serde_json::Map<String, serde_json::Value> = self.json()?;
+        fields.retain(|name, _| !ignored.contains(&name.as_str()));
+        self.json_of(&crate::answer::line(&fields))
+    }
+
+    fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> Answered<T> {
+        if body.is_empty() {
             return Err(Refusal::invalid(format!(
                 "{} {} needs a JSON body",
                 self.route.method, self.route.path
             )));
         }
-        serde_json::from_slice(&self.body).map_err(|e| {
+        // serde would take a list for the fields in their order.
+        if body.trim_ascii_start().starts_with(b"[") {
+            return Err(Refusal::invalid(
+                "the request body is a list; expected a JSON object",
+            ));
+        }
+        serde_json::from_slice(body).map_err(|e| {
             let text = e.to_string();
             let near = near_miss(&text);
             let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
@@ -131,7 +147,7 @@ impl Ask {
     /// Refuses a body where there is to be none.
     pub(crate) fn no_body(&self) -> Answered<()> {
         let blank = self.body.iter().all(u8::is_ascii_whitespace);
-        if blank || matches!(&*self.body, b"{}" | b"null") {
+        if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
             Ok(())
         } else {
             Err(Refusal::new(
@@ -141,14 +157,38 @@ impl Ask {
         }
     }
 
-    /// Whether the client asks for this type.
-    pub(crate) fn accepts(&self, kind: &str) -> bool {
-        self.accept.contains(kind)
+    /// All lines of a header, as one.
+    pub(crate) fn header(&self, name: &str) -> Option<String> {
+        let lines: Vec<_> = self
+            .headers
+            .get_all(name)
+            .iter()
+            .map(|line| String::from_utf8_lossy(line.as_bytes()))
+            .collect();
+        (!lines.is_empty()).then(|| lines.join(","))
+    }
+
+    /// The type that the client wants most: by `format`, or else by `Accept`.
+    pub(crate) fn prefers(&self, offers: &[&'static str]) -> &'static str {
+        match self.query.text("format") {
+            Some("json") => accept::JSON,
+            Some("ndjson") => accept::LINES,
+            Some("sse") => accept::EVENTS,
+            Some("raw") => accept::BYTES,
+            Some("csv") => "text/csv",
+            _ => accept::best(&self.header("accept").unwrap_or_default(), offers),
+        }
+    }
+
+    /// Where a stream is to go on. A client that reconnects by itself sends the URL as it was, and the header.
+    pub(crate) fn last_event_id(&self) -> Option<String> {
+        let header = self.header("last-event-id").filter(|id| !id.is_empty());
+        header.or_else(|| Some(self.query.text("last_event_id")?.to_owned()))
     }
 }
 
 /// `JobSubmit` as `job_submit`.
-fn snake(name: &str) -> String {
+pub(crate) fn snake(name: &str) -> String {
     let mut text = String::with_capacity(name.len() + 4);
     for (i, letter) in name.char_indices() {
         if letter.is_ascii_uppercase() && i > 0 {

@@ -1,12 +1,9 @@
 //! `/cluster/backup` and `/cluster/restore`. Both go by a file without a name on this server's disk: a backup is taken at the speed of
 //! that disk and not of whoever reads it, and what is restored is read twice.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Body;
 use axum::http::Response;
@@ -35,20 +32,6 @@ struct Upload {
     size: u64,
     /// Where its last piece began: that may come twice.
     last: u64,
-}
-
-/// A file that is gone when nobody holds it.
-fn nameless(dir: &Path) -> io::Result<File> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let path = dir.join(format!("spool-{}-{number}.tmp", std::process::id()));
-    // What a process of the same number left behind.
-    let _none = fs::remove_file(&path);
-    let mut options = File::options();
-    let options = options.read(true).write(true).create_new(true).mode(0o600);
-    let file = options.open(&path)?;
-    fs::remove_file(&path)?;
-    Ok(file)
 }
 
 fn no_room(why: &io::Error) -> Refusal {
@@ -80,7 +63,7 @@ async fn backup(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         Some(DiskRoom::Low(_)) => "/dev/shm".into(),
         _ => app.config.spool.clone(),
     };
-    let sink = blocking(move || Ok(BufWriter::new(nameless(&dir)?))).await?;
+    let sink = blocking(move || Ok(BufWriter::new(tempfile::tempfile_in(&dir)?))).await?;
     let (summary, sink) = app.control.backup(sink, &app.config.version).await?;
     let file = blocking(move || {
         let mut file = sink.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -135,7 +118,7 @@ async fn restore(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     if offset == 0 {
         let dir = app.config.spool.clone();
         *incoming = Some(Upload {
-            file: blocking(move || nameless(&dir)).await?,
+            file: blocking(move || tempfile::tempfile_in(&dir)).await?,
             token,
             size: 0,
             last: 0,

@@ -28,13 +28,6 @@ pub(crate) struct Channel {
     number: u64,
 }
 
-/// Whether what comes out of a channel is the answer at a path. Told by the path, as another server may have made the answer.
-pub(crate) fn is_channel_path(path: &str) -> bool {
-    let within = path.strip_prefix("/api/v1/sandboxes/");
-    let what = within.and_then(|rest| rest.split('/').nth(1));
-    matches!(what, Some("channels" | "archive" | "files"))
-}
-
 fn unexpected() -> NodeError {
     Rejection::new(
         Reason::Internal,
@@ -167,7 +160,12 @@ pub(crate) async fn open(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 pub(crate) async fn read(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let channel = Channel::named(app, ask, ask.param("channel")?).await?;
     channel.call(ChannelCall::Read(channel.number, 0)).await?;
-    Ok(channel.answer(app, false))
+    let mut answer = channel.answer(app, false);
+    answer.headers_mut().insert(
+        "x-accel-buffering",
+        axum::http::HeaderValue::from_static("no"),
+    );
+    Ok(answer)
 }
 
 pub(crate) async fn write(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {

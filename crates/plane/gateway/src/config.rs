@@ -131,11 +131,17 @@ pub struct GatewayConfig {
     /// Connections at once. Beyond it, the one that has been idle for the longest gives way to a new one; while none is
     /// idle, new ones wait to be accepted.
     pub connections_max: usize,
-    /// Longest time for the head of a request, and between requests of one connection.
+    /// Longest time for the head of a connection's first request.
     pub header_timeout: Duration,
-    /// Longest time for a request body.
+    /// Longest time between two requests. A balancer is to close first, and the most patient do after 600 s.
+    pub idle_timeout: Duration,
+    /// Pages of these origins may ask.
+    pub cors_origins: Vec<crate::CorsOrigin>,
+    /// Bytes of disk that request bodies may take in all while they come in.
+    pub spool_max: usize,
+    /// Longest silence within a request body.
     pub body_timeout: Duration,
-    /// Longest time that a client may take nothing of an answer.
+    /// Longest time that a client may take nothing of an answer that is held in memory.
     pub write_timeout: Duration,
     /// Bytes that large request bodies may take in all.
     pub bodies_max: usize,
@@ -147,7 +153,7 @@ pub struct GatewayConfig {
     pub room_wait: Duration,
     /// Longest time that creating a sandbox waits for it to run.
     pub start_wait: Duration,
-    /// Silence after which an open stream of events gets a comment.
+    /// Silence after which an open answer gets a sign of life.
     pub keep_alive: Duration,
     /// Tells of the servers in the configuration of the state, if there may be several.
     pub peers: Option<Peers>,
@@ -165,7 +171,7 @@ pub struct GatewayConfig {
     pub disk: Option<DiskGauge>,
     /// Tells how what keeps the state is, if that is not the servers themselves.
     pub store: Option<StoreGauge>,
-    /// Where backups lie for a moment, on the way out and in; the files have no name there.
+    /// Where backups and slow uploads lie for a moment, on the way out and in; the files have no name there.
     pub spool: PathBuf,
     /// The memory of this server: no job is accepted while those there are take half of it.
     pub memory: Option<prism_types::Bytes>,
@@ -184,6 +190,9 @@ impl GatewayConfig {
                     .to_owned(),
             connections_max: 1024,
             header_timeout: Duration::from_secs(30),
+            idle_timeout: Duration::from_secs(620),
+            cors_origins: Vec::new(),
+            spool_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             write_timeout: Duration::from_secs(60),
             bodies_max: 28 << 20,

@@ -13,6 +13,7 @@ use prism_link::{ExecRequest, LogOf, NodeError, NodeService};
 use prism_state::Subject;
 use prism_types::{Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
 
+use crate::accept::{JSON, LINES};
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
@@ -94,17 +95,19 @@ fn is_exec_id(id: &str) -> bool {
             .all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'))
 }
 
+fn id_of_key(key: &str, request: [u8; 32]) -> String {
+    use sha2::{Digest, Sha256};
+    let digest = Sha256::new_with_prefix(key)
+        .chain_update(request)
+        .finalize();
+    format!("{:.26}", crate::ca::hex(&digest.into()))
+}
+
 /// An id for an exec that came without: the same for the same idempotency key, so that a repeat finds the first.
 fn fresh_id(ask: &Ask) -> Answered<String> {
     let mut bytes = [0u8; 13];
     match &ask.key {
-        Some(key) => {
-            use sha2::{Digest, Sha256};
-            let mut digest = Sha256::new();
-            digest.update(key.key.as_bytes());
-            digest.update(key.request_digest);
-            bytes.copy_from_slice(&digest.finalize()[..13]);
-        }
+        Some(key) => return Ok(id_of_key(&key.key, key.request_digest)),
         None => getrandom::fill(&mut bytes).map_err(|e| {
             Refusal::new(
                 Reason::Internal,
@@ -117,15 +120,31 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
 
 /// `POST /sandboxes/{id}/exec`
 pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let request = request(&ask, ask.json()?)?;
+    let body: ExecBody = ask.json()?;
+    let key = ask.key.as_ref().filter(|_| body.id.is_none());
+    let mut request = request(&ask, body)?;
     let place = place(app, &ask, false).await?;
+    if let Some((key, of_bytes)) = key.zip(ask.digest_of_bytes) {
+        // Refuses another command under the same key.
+        app.replays
+            .once(Some(key), async { Ok(Bytes::new()) })
+            .await?;
+        let of_earlier_release = id_of_key(&key.key, of_bytes);
+        if let Ok(begun) = place
+            .node
+            .exec_info(place.id, of_earlier_release, None)
+            .await
+        {
+            request.id = begun.id;
+        }
+    }
     let exec = request.id.clone();
     let work = place.node.exec(place.id, request);
     let info = app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
     let streams = ask
         .query
         .given("stream")
-        .unwrap_or_else(|| ask.accepts("application/x-ndjson"));
+        .unwrap_or_else(|| ask.prefers(&[JSON, LINES]) == LINES);
     if !streams {
         return answer::json(&output::exec(info));
     }
@@ -142,24 +161,15 @@ pub(crate) async fn events(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     Ok(streamed(app, place, info.id, ask))
 }
 
-/// Whether it is that of [`start`] or [`events`].
-pub(crate) fn is_stream_path(path: &str) -> bool {
-    let within = path
-        .strip_prefix("/api/v1/sandboxes/")
-        .map(|rest| Vec::from_iter(rest.split('/')));
-    matches!(
-        within.as_deref(),
-        Some([_, "exec"] | [_, "execs", _, "events"])
-    )
-}
-
 fn streamed(app: &Arc<App>, place: Place, exec: String, ask: Ask) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
         node: place.node,
         sandbox: place.id,
         exec,
-        bulk: ask.accepts(prism_api::BULK_LINES),
+        bulk: ask
+            .header("accept")
+            .is_some_and(|types| types.contains(prism_api::BULK_LINES)),
         request_id: ask.request_id,
     };
     let stop = app.stop.clone();
@@ -324,7 +334,7 @@ fn whole_characters(data: &[u8]) -> usize {
 }
 
 /// The line of a piece of output.
-fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> Bytes {
+pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> Bytes {
     let text = Some(data)
         .filter(|_| !as_bytes)
         .and_then(|data| str::from_utf8(data).ok());
@@ -347,10 +357,21 @@ fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> Bytes {
 
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let limit = list::limit(ask)?;
-    let from: usize = list::cursor(ask, "e")?.unwrap_or(0);
+    let after: Option<String> = list::cursor(ask, "e")?;
     let place = place(app, ask, true).await?;
     let all = place.node.execs(place.id).await?;
     let total = all.len();
+    // The node forgets the oldest, so a place in its list would move.
+    let from = after.map_or(0, |after| {
+        let (started, id) = after.split_once('.').unwrap_or_default();
+        let is_earlier = |info: &&prism_link::ExecInfo| {
+            info.started
+                .is_some_and(|at| at.0 < started.parse().unwrap_or(0))
+        };
+        all.iter()
+            .position(|info| info.id == id)
+            .map_or_else(|| all.iter().take_while(is_earlier).count(), |at| at + 1)
+    });
     let mut items: Vec<ExecView> = Vec::new();
     for mut info in all.into_iter().skip(from).take(limit) {
         if let Some(report) = &mut info.report {
@@ -359,13 +380,16 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         items.push(output::exec(info));
     }
     let end = from.saturating_add(items.len());
-    let next = (end < total).then(|| format!("e.{end}"));
+    let next = items
+        .last()
+        .filter(|_| end < total)
+        .map(|last| format!("e.{}.{}", last.started.unwrap_or_default().0, last.id));
     answer::json(&prism_api::Page { items, next })
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let place = place(app, ask, true).await?;
-    let wait = ask.query.number("wait").map(Duration::from_secs);
+    let wait = ask.query.duration("wait");
     let exec = ask.param("exec")?.to_owned();
     let mut info = place.node.exec_info(place.id, exec, wait).await?;
     if let Some(report) = &mut info.report {

@@ -20,7 +20,7 @@ use crate::{answer, output, stream};
 const PATH_MAX: usize = 4096;
 
 /// The `path` of the request, beneath the working directory if it is relative. The node opens it beneath the sandbox's root in any case; `..` is refused early and clearly.
-fn path_of(ask: &Ask) -> Answered<String> {
+pub(crate) fn path_of(ask: &Ask) -> Answered<String> {
     let bad =
         |why: &str| Refusal::invalid(format!("query parameter path {why}")).detail("field", "path");
     let path = ask
@@ -46,6 +46,21 @@ pub(crate) fn absolute(path: &str) -> String {
         _ if path.starts_with('/') => path.to_owned(),
         _ => format!("{TASK_DIR}/{path}"),
     }
+}
+
+/// A late repeat under its key must not undo what was written since.
+async fn once(
+    app: &App,
+    ask: &Ask,
+    sandbox: prism_types::SandboxId,
+    work: impl Future<Output = Result<(), prism_types::Rejection>>,
+) -> Answered<()> {
+    let work = async {
+        app.on_node(ask, Subject::Sandbox(sandbox), work)
+            .await
+            .map(|()| bytes::Bytes::new())
+    };
+    app.replays.once(ask.key.as_ref(), work).await.map(drop)
 }
 
 pub(crate) async fn pack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -78,7 +93,7 @@ pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         }
         channel.close().await
     };
-    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    once(app, ask, place.id, work).await?;
     answer::json(&Written {
         path,
         bytes: ask.body.len() as u64,
@@ -155,7 +170,7 @@ pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
         let work = place
             .node
             .file_write(place.id, path.clone(), ask.body.clone(), mode);
-        app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
+        once(app, &ask, place.id, work).await?;
     }
     answer::json(&Written { path, bytes })
 }
@@ -164,6 +179,6 @@ pub(crate) async fn delete(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let path = path_of(ask)?;
     let place = place(app, ask, false).await?;
     let work = place.node.file_remove(place.id, path);
-    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    once(app, ask, place.id, work).await?;
     Ok(answer::nothing())
 }

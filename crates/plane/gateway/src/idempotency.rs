@@ -4,31 +4,33 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use axum::http::{HeaderMap, Method, Uri};
+use axum::http::request::Parts;
 use bytes::Bytes;
-use prism_api::KEY_MAX;
+use prism_api::{KEY_MAX, Payload, Route};
 use prism_control::Control;
 use prism_state::IdempotencyKey;
 use prism_types::{Name, Reason, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
+use crate::app::App;
+use crate::ask::Ask;
+use crate::query::Query;
 use crate::refuse::{Answered, Refusal};
 
 /// Answers that are remembered.
-const REMEMBERED: usize = 1024;
+const REMEMBERED: usize = 8192;
 /// Largest answer that is remembered, bytes.
 const ANSWER_MAX: usize = 16 << 10;
 
-/// The key of a request, if it has one.
-pub(crate) fn key_of(
-    headers: &HeaderMap,
+/// The key of a request, if it has one, and the digest of its bytes.
+pub(crate) async fn key_of(
+    app: &App,
+    (route, parts, query): (&Route, &Parts, &Query),
     caller: TokenId,
-    method: &Method,
-    uri: &Uri,
     body: &Bytes,
-) -> Answered<Option<IdempotencyKey>> {
-    let mut given = headers.get_all("idempotency-key").iter();
+) -> Answered<Option<(IdempotencyKey, [u8; 32])>> {
+    let mut given = parts.headers.get_all("idempotency-key").iter();
     let Some(header) = given.next() else {
         return Ok(None);
     };
@@ -42,19 +44,65 @@ pub(crate) fn key_of(
         ))
         .detail("field", "idempotency-key"));
     };
-    let mut digest = Sha256::new();
-    for part in [method.as_str(), uri.path(), uri.query().unwrap_or_default()] {
-        digest.update(part.as_bytes());
-        digest.update([0]);
-    }
-    match without_times(body) {
-        Some(same) => digest.update(same),
-        None => digest.update(body),
-    }
-    Ok(Some(IdempotencyKey {
+    let head = |query: &str| {
+        Sha256::new_with_prefix(format!("{}\0{}\0{query}\0", parts.method, parts.uri.path()))
+    };
+    let meant = head(&query.sorted());
+    let (request_digest, of_bytes) = if matches!(route.request, Payload::Raw) {
+        // None of these keys outlives its leader.
+        let digest = meant.chain_update(body).finalize().into();
+        (digest, digest)
+    } else {
+        let same = without_times(body);
+        let body = same.as_deref().unwrap_or(body);
+        let json = crate::request_digest::of_json(if body.is_empty() { b"{}" } else { body });
+        let sent = head(parts.uri.query().unwrap_or_default()).chain_update(body);
+        (
+            meant
+                .chain_update(json.as_ref().map_or(body, |json| json))
+                .finalize()
+                .into(),
+            sent.finalize().into(),
+        )
+    };
+    let key = IdempotencyKey {
         key: format!("{caller}:{text}").into(),
-        request_digest: digest.finalize().into(),
-    }))
+        request_digest,
+    };
+    Ok(Some((
+        as_stored(key, Some(of_bytes), &app.control).await,
+        of_bytes,
+    )))
+}
+
+/// The key with the digest of the request's bytes, if an earlier release has kept it so.
+pub(crate) async fn as_stored(
+    key: IdempotencyKey,
+    of_bytes: Option<[u8; 32]>,
+    control: &Control,
+) -> IdempotencyKey {
+    let old = IdempotencyKey {
+        key: key.key.clone(),
+        request_digest: of_bytes.unwrap_or(key.request_digest),
+    };
+    match control
+        .read(|s| prism_state::answered(s, &old, control.now()))
+        .await
+    {
+        Ok(Some(_)) => old,
+        _ => key,
+    }
+}
+
+/// Whether something was carried out under its key already.
+pub(crate) async fn is_repeat(app: &App, ask: &Ask) -> bool {
+    let Some(key) = &ask.key else { return false };
+    app.replays.has(key)
+        || app
+            .control
+            .read(|s| prism_state::answered(s, key, app.control.now()))
+            .await
+            != Ok(None)
 }
 
 /// The key of a submission as all tokens share it that submit to its namespace: a token is renewed, and two runners have one each.
@@ -136,9 +184,20 @@ impl Replays {
         .cloned()
     }
 
+    fn has(&self, key: &IdempotencyKey) -> bool {
+        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.by_key
+            .get(&key.key)
+            .is_some_and(|(_, cell)| cell.initialized())
+    }
+
     fn cell(&self, key: &IdempotencyKey) -> Answered<Remembered> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((digest, cell)) = kept.by_key.get(&key.key) {
+        if let Some((digest, cell)) = kept.by_key.get_mut(&key.key) {
+            // A refusal does not use a key up.
+            if !cell.initialized() && Arc::strong_count(cell) == 1 {
+                *digest = key.request_digest;
+            }
             if *digest != key.request_digest {
                 return Err(Refusal::new(
                     Reason::KeyReused,

@@ -12,7 +12,7 @@ use prism_types::{JobId, JobState, TaskState};
 
 use crate::app::App;
 use crate::ask::Ask;
-use crate::list::{Filter, cursor, limit, page};
+use crate::list::{Filter, Period, cursor, limit, page, tag};
 use crate::refuse::{Answered, Refusal};
 use crate::{answer, history, watch};
 
@@ -85,10 +85,15 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
 
 /// The spec as JSON, with only the first of its listed tasks or lines (they can be many).
 fn shown_spec(job: &Job) -> Option<serde_json::Value> {
-    serde_json::to_value(job.spec().shown(100)).ok()
+    let shown = job.spec().shown(100);
+    let mut json = serde_json::to_value(&shown).ok()?;
+    if shown.task_count() < job.spec().task_count() {
+        json["shortened"] = true.into();
+    }
+    Some(json)
 }
 
-/// Jobs that pass, newest first, one more than wanted; `read` makes the item while the state is held.
+/// Jobs that pass, one more than wanted; `read` makes the item while the state is held.
 pub(crate) async fn select<T: Send>(
     app: &App,
     ask: &Ask,
@@ -96,16 +101,18 @@ pub(crate) async fn select<T: Send>(
     read: impl Fn(&State, &Job) -> T,
 ) -> Answered<Vec<T>> {
     let filter = Filter::of(ask)?;
-    let after: Option<JobId> = cursor(ask, "j")?;
+    let after: Option<JobId> = cursor(ask, &tag(ask, "j", "asc"))?;
     let take = limit(ask)? + 1;
-    let state = ask.query.text("state").map(job_state);
+    let finished = Period::of(ask, "finished")?;
     let name = ask.query.text("name");
     let group = ask.query.text("group");
     let passes = |job: &Job| {
         let spec = job.spec();
         wanted(job)
             && filter.takes(&spec.labels, &spec.namespace)
-            && state.is_none_or(|s| Some(job.record().state) == s)
+            && ask.query.takes_state(job.record().state.as_str())
+            && filter.created.has(Some(job.record().created))
+            && finished.has(job.record().finished)
             && name.is_none_or(|n| n == spec.name.as_str())
             && group.is_none_or(|g| spec.group.as_ref().is_some_and(|own| own.as_str() == g))
     };
@@ -113,34 +120,25 @@ pub(crate) async fn select<T: Send>(
         .control
         .read(|s| {
             let passing = |job: &&Job| passes(job) && filter.takes_owner(s, job.id().0);
-            match after {
-                Some(id) => s
-                    .jobs_before(id)
-                    .rev()
-                    .filter(passing)
-                    .take(take)
-                    .map(|job| read(s, job))
-                    .collect(),
-                None => s
-                    .jobs()
-                    .rev()
-                    .filter(passing)
-                    .take(take)
-                    .map(|job| read(s, job))
-                    .collect(),
-            }
+            let jobs: Box<dyn Iterator<Item = &Job>> = match (ask.query.text("order"), after) {
+                (Some("asc"), _) => Box::new(s.jobs().skip_while(|job| Some(job.id()) <= after)),
+                (_, Some(id)) => Box::new(s.jobs_before(id).rev()),
+                (_, None) => Box::new(s.jobs().rev()),
+            };
+            jobs.filter(passing)
+                .take(take)
+                .map(|job| read(s, job))
+                .collect()
         })
         .await;
     Ok(found)
 }
 
-fn job_state(text: &str) -> Option<JobState> {
-    JobState::ALL.iter().copied().find(|s| s.as_str() == text)
-}
-
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let items = select(app, ask, |_| true, |s, job| view(s, job, false)).await?;
-    answer::json(&page(items, limit(ask)?, "j", |j| j.id.to_string()))
+    answer::json(&page(items, limit(ask)?, &tag(ask, "j", "asc"), |j| {
+        j.id.to_string()
+    }))
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -173,6 +171,22 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         });
     }
     answer::json(&found)
+}
+
+/// The job of a stream. One that is gone on with stays with its job, though the name may mean a newer one by now.
+pub(crate) async fn followed(app: &App, ask: &Ask, before: Option<JobId>) -> Answered<JobId> {
+    let (text, sight) = (ask.param("id")?, ask.sight());
+    let find = |s: &State| {
+        let Some(id) = before else {
+            return Ok(s.find_job(text, &sight)?.id());
+        };
+        let job = s
+            .find_job(&id.to_string(), &sight)
+            .map_err(|why| crate::sse::expired(&why.message))?;
+        let is_meant = job.spec().name.as_str() == text || s.find_job(text, &sight)?.id() == id;
+        is_meant.then_some(id).ok_or_else(crate::sse::foreign_id)
+    };
+    app.control.read(find).await
 }
 
 /// Finds a job; with `sweep`, only if it is one.

@@ -1,16 +1,19 @@
 //! What every list has in common: limit, cursor, labels, namespace.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::str::FromStr;
 
-use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Page};
+use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, Reach};
 use prism_state::{Sight, State};
-use prism_types::{Id, Labels, Name};
+use prism_types::{Id, Labels, Name, TimeMs, nearest};
 
+use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
 
 /// Longest cursor that is read, bytes.
-const CURSOR_MAX: usize = 100;
+const CURSOR_MAX: usize = 1024;
 
 /// Items wanted in one answer.
 pub(crate) fn limit(ask: &Ask) -> Answered<usize> {
@@ -21,6 +24,14 @@ pub(crate) fn limit(ask: &Ask) -> Answered<usize> {
         ))
         .detail("field", "limit")),
         Some(n) => Ok(usize::try_from(n).unwrap_or(LIMIT_MAX as usize)),
+    }
+}
+
+/// The tag of a list's cursors in the order that is asked for.
+pub(crate) fn tag(ask: &Ask, usual: &str, other_order: &str) -> String {
+    match ask.query.text("order") == Some(other_order) {
+        true => format!("{usual}r"),
+        false => usual.to_owned(),
     }
 }
 
@@ -72,6 +83,69 @@ pub(crate) fn slice<T>(
     Ok(page(rest.take(limit + 1).collect(), limit, tag, at))
 }
 
+/// Refuses a list of a namespace that is not there, or of an owner of nothing whose name is close to another's.
+pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
+    let route = ask.route;
+    if route.changes() || route.reach != Reach::Namespaced || route.path_params().next().is_some() {
+        return Ok(());
+    }
+    let sight = ask.sight();
+    let check = |s: &State| {
+        let outlives =
+            |name| route.op == Op::EventList && sight.only.is_none() && s.has_events_of(name);
+        if let Some(name) = sight.within.as_ref().filter(|name| !outlives(name)) {
+            s.find_namespace(name.as_str(), &sight)?;
+        }
+        let Some(text) = ask
+            .query
+            .text("owner")
+            .filter(|text| s.tokens().all(|token| token.name != *text))
+        else {
+            return Ok(());
+        };
+        let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
+        let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
+        let owners: BTreeSet<&str> = work
+            .filter(|(_, of)| sight.sees(of))
+            .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
+            .collect();
+        match nearest(text, owners).filter(|near| *near != text) {
+            None => Ok(()),
+            near => Err(Refusal::invalid(format!("no token is called {text:?}"))
+                .detail("field", "owner")
+                .nearest(near)),
+        }
+    };
+    app.control.read(check).await
+}
+
+/// Not the selectors of other tools: `a!=b`, `a==b`, `a in (b)`.
+fn is_label(key: &str, value: &str) -> bool {
+    !key.is_empty() && !key.contains(['!', ' ', ',', '<', '>', '~', '"']) && !value.starts_with('=')
+}
+
+/// `NAME_after` and `NAME_before`; the first belongs to it, the second to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Period(Option<Range<u64>>);
+
+impl Period {
+    pub(crate) fn of(ask: &Ask, name: &str) -> Answered<Self> {
+        match ["after", "before"].map(|end| ask.query.number(&format!("{name}_{end}"))) {
+            [None, None] => Ok(Self(None)),
+            [Some(from), Some(to)] if from > to => Err(Refusal::invalid(format!(
+                "{name}_after is later than {name}_before, so nothing can match"
+            ))),
+            [from, to] => Ok(Self(Some(from.unwrap_or(0)..to.unwrap_or(u64::MAX)))),
+        }
+    }
+
+    pub(crate) fn has(&self, at: Option<TimeMs>) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|period| at.is_some_and(|at| period.contains(&at.0)))
+    }
+}
+
 /// Which items are wanted.
 #[derive(Debug)]
 pub(crate) struct Filter {
@@ -79,6 +153,7 @@ pub(crate) struct Filter {
     namespace: Option<String>,
     owner: Option<String>,
     sight: Sight,
+    pub(crate) created: Period,
 }
 
 impl Filter {
@@ -87,9 +162,9 @@ impl Filter {
             .query
             .every("label")
             .map(|text| match text.split_once('=') {
-                Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+                Some((key, value)) if is_label(key, value) => Ok((key.to_owned(), value.to_owned())),
                 _ => Err(Refusal::invalid(format!(
-                    "query parameter label is {:?}; expected key=value",
+                    "query parameter label is {:?}; expected key=value, and the parameter once for each label",
                     text.chars().take(40).collect::<String>()
                 ))
                 .detail("field", "label")),
@@ -102,6 +177,7 @@ impl Filter {
             namespace,
             owner: ask.query.text("owner").map(str::to_owned),
             sight,
+            created: Period::of(ask, "created")?,
         })
     }
 

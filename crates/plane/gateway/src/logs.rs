@@ -163,17 +163,16 @@ impl Source {
     }
 }
 
-/// `GET …/execs/{exec}/output`
-pub(crate) async fn exec(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+/// `GET /sandboxes/{id}/logs` and `GET …/execs/{exec}/output`
+pub(crate) async fn sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let place = sandboxes::place(app, ask, true).await?;
-    let exec = ask.param("exec")?.to_owned();
+    let exec = which_exec(ask, &place).await?;
     of_exec(app, ask, place, exec).await
 }
 
-/// `GET /sandboxes/{id}/logs`
-pub(crate) async fn sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let place = sandboxes::place(app, ask, true).await?;
-    let exec = match ask.query.text("exec") {
+/// The one that is named, or else the last.
+pub(crate) async fn which_exec(ask: &Ask, place: &Place) -> Answered<String> {
+    Ok(match ask.param("exec").ok().or(ask.query.text("exec")) {
         Some(exec) => exec.to_owned(),
         None => match place.node.execs(place.id).await?.pop() {
             Some(last) => last.id,
@@ -183,8 +182,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body
                 ));
             }
         },
-    };
-    of_exec(app, ask, place, exec).await
+    })
 }
 
 async fn of_exec(

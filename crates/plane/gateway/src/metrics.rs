@@ -65,14 +65,21 @@ impl Metrics {
             "too_large"
         } else if why.is_parse() {
             "malformed"
-        } else if why.is_timeout() && !asked {
-            "slow"
         } else if why.is_incomplete_message() && !asked {
             "broken_off"
         } else {
             // Clients go away when they like.
             return tracing::debug!(%from, error = %why, "connection ended");
         };
+        self.turned_away(from, reason, why);
+    }
+
+    pub(crate) fn turned_away(
+        &self,
+        from: SocketAddr,
+        reason: &'static str,
+        why: &dyn std::fmt::Display,
+    ) {
         self.refused(reason);
         tracing::info!(%from, reason, %why, "a connection to the API is refused");
     }

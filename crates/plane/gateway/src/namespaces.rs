@@ -114,18 +114,23 @@ pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
         Refusal::new(Reason::Invalid, why.to_string()).detail("field", "name")
     })?;
-    let quota = if ask.body.is_empty() {
-        Quota::default()
-    } else {
-        let body: prism_api::Quota = ask.json()?;
-        Quota {
-            cpu: body.cpu,
-            memory: body.memory,
-            disk: body.disk,
-            instances: body.instances,
-            sandboxes: body.sandboxes,
+    let old = app
+        .control
+        .read(|s| s.namespace(&name).map(|known| known.quota))
+        .await;
+    let mut quota = old.filter(|_| ask.query.flag("merge")).unwrap_or_default();
+    if !ask.body.is_empty() {
+        let (body, fields): (prism_api::Quota, serde_json::Map<_, _>) = (ask.json()?, ask.json()?);
+        for field in fields.keys() {
+            match field.as_str() {
+                "cpu" => quota.cpu = body.cpu,
+                "memory" => quota.memory = body.memory,
+                "disk" => quota.disk = body.disk,
+                "instances" => quota.instances = body.instances,
+                _ => quota.sandboxes = body.sandboxes,
+            }
         }
-    };
+    }
     let new = ask.query.given("new");
     let command = Command::PutNamespace {
         name: name.clone(),
@@ -207,7 +212,7 @@ pub(crate) async fn retention(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bo
         }
     }
     let (text, sight) = (ask.param("name")?, ask.sight());
-    let body: RetentionChange = ask.json()?;
+    let body: RetentionChange = ask.json_without(&["keep_size_in_all"])?;
     let known = app
         .control
         .read(|s| s.find_namespace(text, &sight).cloned());

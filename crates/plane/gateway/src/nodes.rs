@@ -116,7 +116,10 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let page = |s: &State| -> Vec<NodeView> {
         let mut nodes: Vec<(&str, &Node)> = s
             .nodes()
-            .filter(|n| filter.takes_labels(&n.record().labels))
+            .filter(|n| {
+                filter.takes_labels(&n.record().labels)
+                    && ask.query.takes_state(n.record().state.as_str())
+            })
             .map(|n| (n.record().name.as_str(), n))
             .filter(|(name, _)| after.as_ref().is_none_or(|after| *name > after.as_str()))
             .collect();

@@ -155,11 +155,13 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .find(|(_, file)| file.path == path)
         .ok_or_else(absent)?;
     let (size, tag) = (file.size, format!("\"{sha256}\""));
+    if let Some(unchanged) = crate::conditions::check(ask, Some(&tag))? {
+        return Ok(unchanged);
+    }
     let asked = ask
-        .range
-        .as_ref()
-        .filter(|(_, of)| of.as_ref().is_none_or(|of| *of == tag))
-        .and_then(|(range, _)| part(range, size));
+        .header("range")
+        .filter(|_| ask.header("if-range").is_none_or(|of| of == tag))
+        .and_then(|range| part(&range, size));
     if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
         return Err(
             Refusal::invalid(format!("the range is outside the file's {size} bytes"))

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-/// What comes out of a channel or a command cannot be asked for again, so its reader may pause. The kernel notices one whose machine is gone.
+/// A stream holds little memory, so its reader may pause. The kernel notices one whose machine is gone.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long one connection's writes may make no progress.
@@ -19,6 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) struct Patience {
     usual: Duration,
     may_pause: Arc<AtomicBool>,
+    ends_by_close: Arc<AtomicBool>,
 }
 
 impl Patience {
@@ -26,11 +28,13 @@ impl Patience {
         Self {
             usual,
             may_pause: Arc::default(),
+            ends_by_close: Arc::default(),
         }
     }
 
-    /// Says whether the answer that is written now comes out of a channel or a command.
-    pub(crate) fn allow_pause(&self, may_pause: bool) {
+    /// Says of the answer that is written now whether its reader may pause, and whether only the end of the connection marks its end.
+    pub(crate) fn set(&self, may_pause: bool, ends_by_close: bool) {
+        self.ends_by_close.store(ends_by_close, Ordering::Relaxed);
         self.may_pause.store(may_pause, Ordering::Relaxed);
     }
 
@@ -57,6 +61,14 @@ impl Patient {
             stream,
             patience,
             stuck: None,
+        }
+    }
+
+    /// nginx speaks HTTP/1.0, where a close says that the answer is whole. So until that is true a close is a reset, also the kernel's after `kill -9`.
+    fn reset_unless_finished(&self) -> io::Result<()> {
+        match self.patience.ends_by_close.swap(false, Ordering::Relaxed) {
+            true => SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)),
+            false => Ok(()),
         }
     }
 
@@ -98,6 +110,7 @@ impl AsyncWrite for Patient {
         context: &mut Context<'_>,
         from: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.reset_unless_finished()?;
         let progress = Pin::new(&mut self.stream).poll_write(context, from);
         self.judged(context, progress)
     }
@@ -107,6 +120,7 @@ impl AsyncWrite for Patient {
         context: &mut Context<'_>,
         from: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.reset_unless_finished()?;
         let progress = Pin::new(&mut self.stream).poll_write_vectored(context, from);
         self.judged(context, progress)
     }
@@ -120,6 +134,7 @@ impl AsyncWrite for Patient {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        SockRef::from(&self.stream).set_linger(None)?;
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

@@ -6,27 +6,28 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody};
 use axum::http::header::{
-    ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HeaderName, RETRY_AFTER,
+    ALLOW, AUTHORIZATION, CACHE_CONTROL, CONNECTION, HeaderName, RETRY_AFTER, WWW_AUTHENTICATE,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, request};
-use bytes::Bytes;
 use futures::FutureExt;
-use http_body_util::BodyExt;
-use prism_api::{Access, Op, Payload, ROUTES, Route};
-use prism_types::{Id, Millis, Name, Outcome, Reason, nearest};
+use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
+use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
-use crate::app::{App, Entry, dispatch};
+use crate::app::{App, Entry};
 use crate::ask::Ask;
 use crate::client::Client;
 use crate::config::DiskRoom;
 use crate::desk::{Desk, Place};
 use crate::effect::Effect;
 use crate::forward::{Again, Lost};
+use crate::heartbeat::Heartbeat;
 use crate::query::Query;
 use crate::refuse::{Answered, Refusal};
-use crate::room::Taken;
 use crate::server::Peer;
-use crate::{answer, auth, connections, desk, forward, health, idempotency, watch};
+use crate::{
+    answer, auth, body, conditions, connections, desk, forward, health, idempotency, list, watch,
+};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Where the connection of a request came from that is handed on.
@@ -40,8 +41,6 @@ const HAND_ON: Duration = Duration::from_secs(5);
 const HAND_ON_PAUSE: Duration = Duration::from_millis(50);
 /// Longest request id that is taken over from a client.
 const REQUEST_ID_MAX: usize = 128;
-/// A body up to this many bytes is a small one.
-const BODY_SMALL: usize = 64 << 10;
 /// An answer up to this many bytes is sent without asking for room; each connection sends one at a time.
 const ANSWER_SMALL: u64 = 16 << 10;
 
@@ -53,10 +52,36 @@ pub(crate) async fn run(
     entry: Entry,
     route: Option<&'static Route>,
     params: Params,
+    request: Request<Body>,
+) -> Response<Body> {
+    let request_id = request_id(request.headers());
+    let id = HeaderValue::from_str(&request_id);
+    // Signs of life are for the server to give that the client has asked.
+    let heartbeat = Heartbeat::of(
+        route.filter(|_| !entry.handed_on),
+        &request,
+        entry.desk.common.config.keep_alive,
+    );
+    let answer = respond(entry, route, params, body::drained(request), request_id);
+    let mut answer = heartbeat.around(answer.boxed()).await;
+    let headers = answer.headers_mut();
+    headers.extend(id.map(|id| (X_REQUEST_ID, id)));
+    headers.insert(
+        CACHE_CONTROL,
+        HeaderValue::from_static("no-store, no-transform"),
+    );
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    answer
+}
+
+async fn respond(
+    entry: Entry,
+    route: Option<&'static Route>,
+    params: Params,
     mut request: Request<Body>,
+    request_id: String,
 ) -> Response<Body> {
     let began = Instant::now();
-    let request_id = request_id(request.headers());
     let method = request.method().clone();
     // Another server says who asked it; nobody else is believed.
     let told = request.headers().get(X_FROM).filter(|_| entry.handed_on);
@@ -79,7 +104,7 @@ pub(crate) async fn run(
             "a defect in the server ended this request; nothing more is known of it, look for its id in the server's log",
         ))
     });
-    let mut response = match served {
+    let response = match served {
         Ok(mut response) => {
             if let Some(route) = route
                 && response.status() == StatusCode::OK
@@ -104,9 +129,6 @@ pub(crate) async fn run(
             refused(&effect.amend(refusal), &request_id)
         }
     };
-    if let Ok(value) = HeaderValue::from_str(&request_id) {
-        response.headers_mut().insert(X_REQUEST_ID, value);
-    }
     let took = began.elapsed();
     let status = response.status().as_u16();
     let name = route.map_or("unknown", |r| r.op.name());
@@ -268,36 +290,20 @@ async fn serve(
         return Err(unknown(&parts));
     };
     refuse_when_full(app, route)?;
-    let caller = caller(app, route, &parts.headers, client.as_ref()).await?;
+    let query = Query::parse(route, parts.uri.query());
+    let in_url = Query::token(route, parts.uri.query());
+    let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
     let params = params.map_err(|why| Refusal::not_found(format!("the path: {why}")))?;
-    let query = Query::parse(route, parts.uri.query())?;
-    if let Some(text) = query.text("namespace") {
-        // Where a name is looked up must not depend on whether what was sent is one.
-        text.parse::<Name>().map_err(|why| {
-            Refusal::invalid(format!("query parameter namespace: {why}"))
-                .detail("field", "namespace")
-        })?;
-    }
-    let (body, room) = read_body(app, route, &parts.headers, body).await?;
-    let key = match &caller {
+    let query = query?;
+    let (body, room) = body::read(app, route, &parts.headers, body).await?;
+    let (key, digest_of_bytes) = match &caller {
         Some(caller) if route.changes() => {
-            let key = idempotency::key_of(
-                &parts.headers,
-                caller.token,
-                &parts.method,
-                &parts.uri,
-                &body,
-            )?;
+            let key =
+                idempotency::key_of(app, (route, &parts, &query), caller.token, &body).await?;
             log_change(route, caller, &parts, request_id);
-            key
+            key.unzip()
         }
-        _ => None,
-    };
-    let text = |name| {
-        parts
-            .headers
-            .get(name)
-            .and_then(|v: &HeaderValue| v.to_str().ok())
+        _ => (None, None),
     };
     let ask = Ask {
         route,
@@ -310,25 +316,29 @@ async fn serve(
         caller: caller.clone(),
         from: from.to_owned(),
         request_id: request_id.to_owned(),
-        range: text(axum::http::header::RANGE).map(|range| {
-            (
-                range.to_owned(),
-                text(axum::http::header::IF_RANGE).map(str::to_owned),
-            )
-        }),
-        accept: text(ACCEPT).unwrap_or_default().to_owned(),
-        last_event_id: text(HeaderName::from_static("last-event-id")).and_then(|v| v.parse().ok()),
+        digest_of_bytes,
+        headers: parts.headers,
     };
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         ask.no_body()?;
     }
     let place = watch::place(app, &ask)?;
-    let answer = dispatch(app, route, ask).await?;
+    list::refuse_unmatchable(app, &ask).await?;
+    let answer = conditions::serve(app, ask).await?;
     let answer = answer.map(|body| connections::holding(body, place));
     let answer = match &caller {
         Some(caller) => watch::while_good(app, caller, answer),
         None => answer,
     };
+    // Programs that follow `/events` take all data for an event.
+    if route.op != Op::EventList
+        && answer
+            .headers()
+            .get("content-type")
+            .is_some_and(|kind| kind == crate::accept::EVENTS)
+    {
+        return Ok(crate::sse::with_last_words(answer));
+    }
     whole(app, answer).await
 }
 
@@ -336,16 +346,24 @@ async fn serve(
 async fn caller(
     app: &App,
     route: &Route,
-    headers: &HeaderMap,
+    (headers, in_url): (&HeaderMap, Option<String>),
     client: Option<&Client>,
 ) -> Answered<Option<auth::Caller>> {
     if matches!(route.access, Access::Open) {
         return Ok(None);
     }
     let headers = headers.get_all(AUTHORIZATION);
-    let headers: Vec<&[u8]> = headers.iter().map(HeaderValue::as_bytes).collect();
+    let in_url = in_url.map(|token| format!("Bearer {token}"));
+    let headers: Vec<&[u8]> = match &in_url {
+        Some(bearer) => vec![bearer.as_bytes()],
+        None => headers.iter().map(HeaderValue::as_bytes).collect(),
+    };
     let hint = &app.config.token_hint;
     let caller = auth::check(&app.control, (&headers, client), route, hint).await?;
+    if in_url.is_some() && caller.role > Role::Submitter {
+        let why = "URLs are written into logs, so access_token takes no operator's or administrator's token: prismctl token create NAME --role viewer";
+        return Err(Refusal::new(Reason::Forbidden, why));
+    }
     Ok(Some(caller))
 }
 
@@ -395,6 +413,7 @@ fn adds(op: Op) -> bool {
             | Op::ImagePull
             | Op::ContentWrite
             | Op::VolumePut
+            | Op::WebhookPut
             | Op::FilePut
             | Op::ArchivePut
             | Op::TokenCreate
@@ -402,78 +421,6 @@ fn adds(op: Op) -> bool {
             | Op::NamespacePut
             | Op::ClusterRestore
     )
-}
-
-/// Reads the body within the route's size, the time for bodies and the room for all of them.
-async fn read_body(
-    app: &App,
-    route: &Route,
-    headers: &HeaderMap,
-    body: Body,
-) -> Answered<(Bytes, Taken)> {
-    let announced = headers
-        .get(CONTENT_LENGTH)
-        .and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
-    if announced.is_some_and(|n| n > route.body_max as u64) {
-        return Err(too_large(route));
-    }
-    // Room for all of it before any of it: two that wait for the rest of each other would never end.
-    let expected = match announced {
-        Some(n) => usize::try_from(n).unwrap_or(route.body_max),
-        None if body.is_end_stream() => 0,
-        None => route.body_max,
-    };
-    let mut room = match expected {
-        0 => Taken::default(),
-        1..=BODY_SMALL => app.small_bodies.take(expected).await?,
-        _ => app.bodies.take(expected).await?,
-    };
-    let limit = app.config.body_timeout;
-    let body = tokio::time::timeout(limit, collect(route, body))
-        .await
-        .unwrap_or_else(|_| {
-            Err(Refusal::new(
-                Reason::Timeout,
-                format!(
-                    "the request body did not come within {} s; nothing was changed, send it again",
-                    limit.as_secs()
-                ),
-            )
-            .retryable())
-        })?;
-    room.shrink(body.len());
-    Ok((body, room))
-}
-
-async fn collect(route: &Route, mut body: Body) -> Answered<Bytes> {
-    let mut all = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| Refusal::broken_body(&e))?;
-        // Trailers are not read.
-        let Some(data) = frame.data_ref() else {
-            continue;
-        };
-        if all.len() + data.len() > route.body_max {
-            return Err(too_large(route));
-        }
-        all.extend_from_slice(data);
-    }
-    Ok(all.into())
-}
-
-fn too_large(route: &Route) -> Refusal {
-    let max = route.body_max;
-    Refusal::new(
-        Reason::Overloaded,
-        format!(
-            "the request body is larger than {} MiB, the most that {} {} takes; nothing was changed",
-            max >> 20,
-            route.method,
-            route.path
-        ),
-    )
-    .with_status(413)
-    .detail("limit_bytes", max as u64)
 }
 
 /// The answer for a path or method that no row has.
@@ -527,7 +474,7 @@ fn refused(refusal: &Refusal, request_id: &str) -> Response<Body> {
     *response.status_mut() =
         StatusCode::from_u16(refusal.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = response.headers_mut();
-    if let Some(after) = refusal.rejection.retry_after {
+    if let Some(after) = refusal.retry_after() {
         headers.insert(
             RETRY_AFTER,
             HeaderValue::from(after.0.div_ceil(1000).max(1)),
@@ -538,8 +485,14 @@ fn refused(refusal: &Refusal, request_id: &str) -> Response<Body> {
     {
         headers.insert(ALLOW, value);
     }
+    if refusal.status == 401 {
+        headers.insert(
+            WWW_AUTHENTICATE,
+            HeaderValue::from_static("Bearer realm=\"prism\""),
+        );
+    }
     if matches!(refusal.status, 408 | 413 | 429) {
-        // What is left of the body is not read.
+        // What is left of the body may never come.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response

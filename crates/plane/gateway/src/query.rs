@@ -29,9 +29,15 @@ impl Query {
         for pair in text.split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name)?;
-            let param = known(route, &name)?;
-            let value = checked(param, pair.contains('='), decode(value)?)?;
-            if param.name != "label" && found.iter().any(|(n, _)| *n == param.name) {
+            let param = known(route, name.strip_suffix("[]").unwrap_or(&name))?;
+            let value = decode(value)?;
+            // The first turn of a loop has none.
+            if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
+                continue;
+            }
+            let value = checked(param, pair.contains('='), value)?;
+            let may_repeat = matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_));
+            if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
                 return Err(wrong(param.name, "is given twice"));
             }
             if found.len() == PARAMS_MAX {
@@ -42,6 +48,38 @@ impl Query {
             found.push((param.name, value));
         }
         Ok(Self(found))
+    }
+
+    /// The token in a query, where its route takes one; read apart, as who asks is checked first.
+    pub(crate) fn token(route: &Route, text: Option<&str>) -> Option<String> {
+        let token = text?
+            .split('&')
+            .find_map(|pair| pair.strip_prefix("access_token="));
+        decode(token.filter(|_| route.has_events())?).ok()
+    }
+
+    /// The same text for the same parameters in any order.
+    pub(crate) fn sorted(&self) -> String {
+        let mut all = Vec::from_iter(&self.0);
+        all.sort();
+        serde_json::json!(all).to_string()
+    }
+
+    pub(crate) fn set(&mut self, name: &'static str, value: impl ToString) {
+        self.0.retain(|(own, _)| *own != name);
+        self.0.push((name, value.to_string()));
+    }
+
+    /// Every word of a parameter that is repeated, or has commas.
+    pub(crate) fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.every(name)
+            .flat_map(|all| all.split(','))
+            .map(str::trim)
+    }
+
+    /// Whether something in this state is wanted.
+    pub(crate) fn takes_state(&self, state: &str) -> bool {
+        self.text("state").is_none() || self.words("state").any(|wanted| wanted == state)
     }
 
     /// A parameter's text.
@@ -111,7 +149,18 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
 fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
     let shown: String = value.chars().take(40).collect();
     match param.kind {
+        ParamKind::Time => moment(&value).map(|ms| ms.to_string()).ok_or_else(|| {
+            wrong(
+                param.name,
+                &format!("is {shown:?}; expected a time with its zone such as 2026-01-31T12:00:00Z, a date, or Unix milliseconds"),
+            )
+        }),
+        ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => match value.parse::<prism_types::Name>() {
+            Ok(_) => Ok(value),
+            Err(why) => Err(Refusal::invalid(format!("query parameter {}: {why}", param.name)).detail("field", param.name)),
+        },
         ParamKind::Integer(max) => match value.parse::<u64>() {
+            Ok(n) if n > max && param.name == "limit" => Ok(max.to_string()),
             Ok(n) if n <= max && value.bytes().all(|b| b.is_ascii_digit()) => Ok(value),
             _ => Err(wrong(
                 param.name,
@@ -125,7 +174,7 @@ fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
                 &format!("is {shown:?}; expected a time such as 30s or 500ms, at most {max}s"),
             )),
         },
-        ParamKind::Flag => match value.as_str() {
+        ParamKind::Flag => match value.to_ascii_lowercase().as_str() {
             "true" | "1" => Ok("true".to_owned()),
             "" if !has_value => Ok("true".to_owned()),
             "false" | "0" => Ok("false".to_owned()),
@@ -134,13 +183,52 @@ fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
                 &format!("is {shown:?}; expected true or false"),
             )),
         },
-        ParamKind::Choice(words) if !words.contains(&&*value) => Err(wrong(
+        ParamKind::Choice(words) => chosen(param, words, &value).map(str::to_owned),
+        ParamKind::Choices(words) => {
+            let all = value
+                .split(',')
+                .map(|word| chosen(param, words, word.trim()));
+            Ok(all.collect::<Answered<Vec<_>>>()?.join(","))
+        }
+        _ if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
+        ParamKind::Text | ParamKind::Texts => Ok(value),
+    }
+}
+
+fn chosen(param: &Param, words: &[&'static str], said: &str) -> Answered<&'static str> {
+    let found = words
+        .iter()
+        .copied()
+        .find(|word| word.eq_ignore_ascii_case(said));
+    found.ok_or_else(|| {
+        let near = [said.to_uppercase(), said.to_lowercase()]
+            .iter()
+            .find_map(|said| nearest(said, words.iter().copied()));
+        let shown: String = said.chars().take(40).collect();
+        wrong(
             param.name,
             &format!("is {shown:?}; expected {}", words.join(", ")),
-        )),
-        ParamKind::Text if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
-        ParamKind::Choice(_) | ParamKind::Text => Ok(value),
+        )
+        .nearest(near)
+    })
+}
+
+/// Unix milliseconds. A number that would be before 1973 is seconds by mistake.
+fn moment(text: &str) -> Option<u64> {
+    if let Ok(ms) = text.parse::<u64>() {
+        return (ms == 0 || (100_000_000_000..100_000_000_000_000).contains(&ms)).then_some(ms);
     }
+    // The + of a zone becomes a space unless it is escaped.
+    let with_plus = text
+        .rsplit_once(' ')
+        .map(|(time, zone)| format!("{time}+{zone}"));
+    let forms = [text.to_owned(), format!("{text}T00:00Z")]
+        .into_iter()
+        .chain(with_plus);
+    forms
+        .flat_map(|form| form.parse::<jiff::Timestamp>())
+        .map(|at| u64::try_from(at.as_millisecond()).unwrap_or(0))
+        .next()
 }
 
 fn wrong(name: &str, what: &str) -> Refusal {

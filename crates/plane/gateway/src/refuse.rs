@@ -3,7 +3,7 @@
 use prism_api::{ErrorBody, status_of};
 use prism_state::Corrupt;
 use prism_store::StoreError;
-use prism_types::{Outcome, Reason, Rejection};
+use prism_types::{Millis, Outcome, Reason, Rejection};
 use serde_json::{Map, Value};
 
 /// Why a request is not answered with success.
@@ -53,15 +53,34 @@ impl Refusal {
         self
     }
 
+    /// With what may have been meant.
+    pub(crate) fn nearest(mut self, near: Option<&str>) -> Self {
+        let Some(near) = near else { return self };
+        self.rejection.message += &format!("; did you mean {near}?");
+        self.detail("nearest", near)
+    }
+
     pub(crate) fn detail(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.details.insert(name.to_owned(), value.into());
         self
+    }
+
+    /// When to ask again, if that may help. A header can say whole seconds only; the body has it exactly.
+    pub(crate) fn retry_after(&self) -> Option<Millis> {
+        let may_help = self.rejection.retryable && matches!(self.status, 429 | 503);
+        self.rejection
+            .retry_after
+            .or(may_help.then_some(Millis(20)))
     }
 
     /// The body that goes out.
     pub(crate) fn body(&self, request_id: &str) -> ErrorBody {
         let mut body = ErrorBody::new(&self.rejection, request_id);
         if let Value::Object(details) = &mut body.details {
+            details.extend(
+                self.retry_after()
+                    .map(|after| ("retry_after_ms".to_owned(), after.0.into())),
+            );
             details.extend((*self.details).clone());
         }
         body

@@ -28,6 +28,15 @@ pub(crate) struct Room {
 pub(crate) struct Taken(Option<OwnedSemaphorePermit>);
 
 impl Taken {
+    /// Adds more of the same room.
+    pub(crate) fn add(&mut self, more: Self) {
+        match (&mut self.0, more.0) {
+            (Some(own), Some(more)) => own.merge(more),
+            (own @ None, more) => *own = more,
+            (Some(_), None) => {}
+        }
+    }
+
     /// Gives back all but room for so many bytes.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.0 {
@@ -59,9 +68,18 @@ impl Room {
         }
     }
 
+    /// The same without waiting.
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<Taken> {
+        let taken = self
+            .units
+            .clone()
+            .try_acquire_many_owned(units(bytes).min(self.most));
+        taken.ok().map(|permit| Taken(Some(permit)))
+    }
+
     fn full(&self) -> Refusal {
         let message = format!(
-            "the server has no memory left for {}: others take the {} MiB that there are; nothing was changed, send it again later",
+            "the server has no room left for {}: others take the {} MiB that there are; nothing was changed, send it again later",
             self.what,
             (self.most as usize * UNIT) >> 20
         );

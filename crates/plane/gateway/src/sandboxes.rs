@@ -54,23 +54,39 @@ fn view(state: &State, record: &SandboxRecord) -> SandboxView {
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let filter = Filter::of(ask)?;
     let limit = limit(ask)?;
-    let before: Option<SandboxId> = cursor(ask, "s")?;
-    let (all, kept) = (ask.query.flag("all"), ask.query.flag("kept"));
+    let tag = crate::list::tag(ask, "s", "asc");
+    let last: Option<SandboxId> = cursor(ask, &tag)?;
+    let name = ask.query.text("name");
+    let (all, kept) = (
+        ask.query.flag("all") || ask.query.text("state").is_some(),
+        ask.query.flag("kept"),
+    );
     let items = app
         .control
         .read(|s| {
-            s.sandboxes()
-                .rev()
-                .filter(|b| before.is_none_or(|id| b.id < id))
-                .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
-                .filter(|b| filter.takes(&b.spec.labels, &b.spec.namespace))
-                .filter(|b| filter.takes_owner(s, b.id.0))
-                .take(limit + 1)
-                .map(|b| view(s, b))
-                .collect()
+            let rest: Box<dyn Iterator<Item = _>> = match ask.query.text("order") {
+                Some("asc") => Box::new(s.sandboxes().filter(|b| Some(b.id) > last)),
+                _ => Box::new(
+                    s.sandboxes()
+                        .rev()
+                        .filter(|b| last.is_none_or(|id| b.id < id)),
+                ),
+            };
+            rest.filter(|b| {
+                ask.query.takes_state(b.state.as_str()) && filter.created.has(Some(b.created))
+            })
+            .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
+            .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
+            .filter(|b| filter.takes(&b.spec.labels, &b.spec.namespace))
+            .filter(|b| filter.takes_owner(s, b.id.0))
+            .take(limit + 1)
+            .map(|b| view(s, b))
+            .collect()
         })
         .await;
-    answer::json(&page(items, limit, "s", |b: &SandboxView| b.id.to_string()))
+    answer::json(&page(items, limit, &tag, |b: &SandboxView| {
+        b.id.to_string()
+    }))
 }
 
 async fn id_of(app: &App, ask: &Ask) -> Answered<SandboxId> {
@@ -144,6 +160,13 @@ pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>>
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let id = id_of(app, ask).await?;
+    if let Some(limit) = ask.query.duration("wait") {
+        let is_settled = |s: &State| {
+            s.sandbox(id)
+                .is_none_or(|b| b.state == SandboxState::Running || b.state.is_final())
+        };
+        crate::watch::until(app, ask, (id.0, limit), is_settled).await?;
+    }
     by_id(app, id).await
 }
 
@@ -153,7 +176,14 @@ pub(crate) async fn by_id(app: &Arc<App>, id: SandboxId) -> Answered<Response<Bo
         .read(|s| s.sandbox(id).map(|b| view(s, b)))
         .await
     {
-        Some(view) => answer::json(&view),
+        Some(mut view) => {
+            if view.status == SandboxState::Pending
+                && let Ok(why) = app.control.explain(&id.to_string()).await
+            {
+                (view.reason, view.message) = (Some(Reason::NoPlacement), Some(why.sentence));
+            }
+            answer::json(&view)
+        }
         None => Err(Refusal::not_found(format!("sandbox {id} is gone"))),
     }
 }

@@ -72,12 +72,18 @@ pub(crate) async fn set(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     };
     let view = view(&secret);
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
-    ask.effect.record(
-        app.control
-            .propose_for(Command::SetSecret(secret), None, ask.origin())
-            .await,
-    )?;
-    answer::json(&view)
+    let set = async {
+        ask.effect.record(
+            app.control
+                .propose_for(Command::SetSecret(secret), None, ask.origin())
+                .await,
+        )?;
+        Ok(answer::line(&view))
+    };
+    Ok(answer::of(
+        "application/json",
+        app.replays.once(ask.key.as_ref(), set).await?,
+    ))
 }
 
 pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {

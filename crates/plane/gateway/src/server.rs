@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -28,6 +28,8 @@ use crate::tls::{self, Face};
 
 /// Largest head of a request, bytes.
 const HEAD_MAX: usize = 32 << 10;
+/// Silence after which the kernel asks whether a client is still there.
+const PROBE_AFTER: Duration = Duration::from_secs(25);
 /// Most headers.
 const HEADERS_MAX: usize = 100;
 /// Pause after `accept` failed for want of something, such as file descriptors.
@@ -75,7 +77,7 @@ impl Gateway {
 fn http(config: &GatewayConfig) -> hyper::server::conn::http1::Builder {
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(config.header_timeout)
+        .header_read_timeout(config.idle_timeout)
         .max_buf_size(HEAD_MAX)
         .max_headers(HEADERS_MAX)
         .keep_alive(true);
@@ -110,6 +112,12 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
         desk: gateway.desk.clone(),
         handed_on: false,
     });
+    let service = crate::cors::allow(service, &config.cors_origins);
+    tokio::spawn(
+        shutdown
+            .clone()
+            .run_until_cancelled_owned(crate::webhooks::deliver(gateway.desk.clone())),
+    );
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {
@@ -191,7 +199,12 @@ impl Guest {
         });
         let http = http(&self.gateway.desk.common.config);
         let connection = watcher.watch(http.serve_connection(stream, service));
+        let is_mute = async {
+            tokio::time::sleep(self.gateway.desk.common.config.header_timeout).await;
+            !asked.load(Ordering::Relaxed)
+        };
         tokio::select! {
+            true = is_mute => self.gateway.desk.common.metrics.turned_away(peer, "slow", &"no request came in time"),
             ended = connection => if let Err(why) = ended {
                 self.gateway.desk.common.metrics.cut(peer, &why, asked.load(Ordering::Relaxed));
             },
@@ -220,10 +233,10 @@ async fn answered(
     request: Request<Incoming>,
 ) -> Result<Response<Body>, std::convert::Infallible> {
     let busy = place.busy();
-    let path = request.uri().path();
-    let may_pause = crate::channels::is_channel_path(path) || crate::execs::is_stream_path(path);
+    let has_no_chunks = request.version() == axum::http::Version::HTTP_10;
     let answer = TowerToHyperService::new(router).call(request).await?;
-    patience.allow_pause(may_pause && answer.status() == axum::http::StatusCode::OK);
+    let is_stream = answer.body().size_hint().exact().is_none();
+    patience.set(is_stream, is_stream && has_no_chunks);
     Ok(answer.map(|body| connections::holding(body, busy)))
 }
 
@@ -231,6 +244,11 @@ fn tuned(stream: TcpStream) -> TcpStream {
     // Without it a small answer may wait for the acknowledgement of the one before; failing is harmless.
     if let Err(e) = stream.set_nodelay(true) {
         tracing::debug!(error = %e, "TCP_NODELAY");
+    }
+    // Finds a follower whose machine is gone, and keeps the place of a silent one in address translators.
+    let probes = socket2::TcpKeepalive::new().with_time(PROBE_AFTER);
+    if let Err(e) = socket2::SockRef::from(&stream).set_tcp_keepalive(&probes) {
+        tracing::debug!(error = %e, "SO_KEEPALIVE");
     }
     stream
 }

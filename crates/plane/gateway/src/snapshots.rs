@@ -1,6 +1,5 @@
 //! Snapshots. Each lies on the node where it was taken, and belongs to the namespace of its sandbox.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -11,7 +10,6 @@ use prism_link::{NodeService, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{RemovedRecord, SandboxRecord, Sight, State, Subject};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, SandboxState};
-use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -267,12 +265,12 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
                 .is_some_and(|n| n.quota.disk.is_some())
         };
         let _alone = match app.control.read(has_quota).await {
-            true => Some(app.snapshot_locks.turn(namespace, None).await),
+            true => Some(app.locks.turn(format!("snapshots {namespace}")).await),
             false => None,
         };
         // The name is taken only once the snapshot is there.
         let _turn = match &name {
-            Some(name) => Some(app.snapshot_locks.turn(namespace, Some(name)).await),
+            Some(name) => Some(app.locks.turn(format!("snapshot {namespace} {name}")).await),
             None => None,
         };
         if let Some(name) = &name
@@ -334,23 +332,4 @@ async fn within_quota(
             "quota of namespace {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
         ),
     ))
-}
-
-/// Held while a snapshot is taken: one for each name in a namespace, and one without a name for its disk quota.
-#[derive(Debug, Default)]
-pub(crate) struct SnapshotLocks(Mutex<BTreeMap<(Name, Option<Name>), Turn>>);
-
-type Turn = Arc<Mutex<()>>;
-
-impl SnapshotLocks {
-    async fn turn(&self, namespace: &Name, name: Option<&Name>) -> OwnedMutexGuard<()> {
-        let mut all = self.0.lock().await;
-        all.retain(|_, held| Arc::strong_count(held) > 1);
-        let one = all
-            .entry((namespace.clone(), name.cloned()))
-            .or_default()
-            .clone();
-        drop(all);
-        one.lock_owned().await
-    }
 }

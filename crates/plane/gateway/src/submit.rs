@@ -48,14 +48,18 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     let fit = ask.query.given("fit");
     let may_run_plain = app.control.read(|s| ask.may_run_plain(s)).await;
     let Ask {
-        body, room, effect, ..
+        body,
+        room,
+        effect,
+        digest_of_bytes,
+        ..
     } = ask;
     // Large ones go one at a time, from here until they are in the state or refused.
     let _turn = match body.len() > SMALL {
         true => Some(app.reader.lock().await),
         false => None,
     };
-    let mut submission = read(kind, body).await?;
+    let mut submission = crate::resubmit::read(app, &sight, kind, body).await?;
     drop(room);
     let namespace = submission.spec.namespace.as_str();
     let there = |s: &State| s.find_namespace(namespace, &sight).map(drop);
@@ -63,7 +67,9 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     refuse_without_memory(app).await?;
     let key = match key {
         Some(own) => {
-            Some(idempotency::for_namespace(own, &submission.spec.namespace, &app.control).await)
+            let shared =
+                idempotency::for_namespace(own, &submission.spec.namespace, &app.control).await;
+            Some(idempotency::as_stored(shared, digest_of_bytes, &app.control).await)
         }
         None => None,
     };

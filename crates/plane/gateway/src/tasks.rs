@@ -224,6 +224,8 @@ fn unsaid(record: &ResultRecord) -> String {
 #[derive(Debug)]
 pub(crate) struct Records {
     found: BTreeMap<u32, ResultRecord>,
+    /// The revision of the store that recorded each.
+    pub(crate) revisions: BTreeMap<u32, u64>,
     bytes: usize,
     /// Nothing is known of tasks from here on.
     pub(crate) until: u32,
@@ -233,6 +235,7 @@ impl Records {
     pub(crate) fn none(until: u32) -> Self {
         Self {
             found: BTreeMap::new(),
+            revisions: BTreeMap::new(),
             bytes: 0,
             until,
         }
@@ -283,6 +286,7 @@ pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> An
         for item in &page.items {
             for record in decode_results_of(&item.key, &item.value, from..found.until)? {
                 if (from..found.until).contains(&record.index) {
+                    found.revisions.insert(record.index, item.revision.0);
                     found.add(record, most);
                 }
             }
@@ -310,11 +314,6 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
     (row.task.state.is_final() && record.attempt == row.task.attempt).then_some(record)
 }
 
-pub(crate) fn wanted_state(ask: &Ask) -> Option<TaskState> {
-    let text = ask.query.text("state")?;
-    TaskState::ALL.iter().copied().find(|s| s.as_str() == text)
-}
-
 /// `GET /jobs/{id}/tasks`
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let text = ask.param("id")?;
@@ -327,7 +326,6 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .await?;
     let limit = limit(ask)?;
     let after: Option<u32> = cursor(ask, "t")?;
-    let wanted = wanted_state(ask);
     let mut from = after.map_or(0, |index| index.saturating_add(1));
     let mut views: Vec<TaskView> = Vec::new();
     let mut left = PAGE_BYTES;
@@ -336,7 +334,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         let rows = rows(app, id, from, usize::try_from(end - from).unwrap_or(0)).await;
         let picked: Vec<_> = rows
             .into_iter()
-            .filter(|row| wanted.is_none_or(|state| row.task.state == state))
+            .filter(|row| ask.query.takes_state(row.task.state.as_str()))
             .take(limit + 1 - views.len())
             .collect();
         let mut records = if picked.iter().any(|row| row.task.state.is_final()) {

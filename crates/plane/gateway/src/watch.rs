@@ -39,24 +39,41 @@ pub(crate) fn while_good(
 
 /// A place for a request that follows something, to be held as long as its answer.
 pub(crate) fn place(app: &App, ask: &Ask) -> Answered<Option<OwnedSemaphorePermit>> {
-    let waits = ask.route.op == Op::JobGet && ask.query.text("wait").is_some();
+    let waits = !ask.route.changes() && ask.query.text("wait").is_some()
+        || ask.route.op == Op::EventList && crate::events::follows(ask);
     if !waits && ask.query.text("follow").is_none_or(|text| text == "false") {
         return Ok(None);
     }
-    app.followers.clone().try_acquire_owned().map(Some).map_err(|_| {
-let why = "as many follow events and output as this server has connections for; end some, or raise its limit of open files";
-Refusal::new(Reason::Overloaded, why).retryable()
-})
+    app.followers
+        .clone()
+        .try_acquire_owned()
+        .map(Some)
+        .map_err(|_| {
+            let why = "as many follow events and output as this server has connections for; end some, or raise its limit of open files";
+            Refusal::new(Reason::Overloaded, why).retryable()
+        })
 }
 
 /// Waits until a job is over, for so long at most, and no longer than this server serves.
 pub(crate) async fn job_end(app: &Arc<App>, ask: &Ask, id: JobId, limit: Duration) -> Answered<()> {
-    let wait = app.control.await_change(id.0);
+    until(app, ask, (id.0, limit), |s| {
+        s.job(id).is_none_or(|job| job.record().state.is_final())
+    })
+    .await
+}
+
+/// The same for anything that may come to hold of a job or sandbox.
+pub(crate) async fn until(
+    app: &Arc<App>,
+    ask: &Ask,
+    (id, limit): (prism_types::Id, Duration),
+    holds: impl Fn(&prism_state::State) -> bool,
+) -> Answered<()> {
+    let wait = app.control.await_change(id);
     let ended = async {
         loop {
             let change = wait.change();
-            let state = app.control.read(|s| Some(s.job(id)?.record().state)).await;
-            if state.is_none_or(|state| state.is_final()) {
+            if app.control.read(&holds).await {
                 break;
             }
             change.await;

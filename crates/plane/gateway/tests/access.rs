@@ -352,7 +352,7 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
         Op::ClusterRestore,
         // Uploads are part of a submission; the tests of projects look for the others.
-        Op::ContentMissing, Op::ContentWrite, Op::SecretSet, Op::SecretRemove, Op::VolumePut, Op::VolumeRemove, Op::ImagePull, Op::ImageRemove,
+        Op::ContentMissing, Op::ContentWrite, Op::WebhookPut, Op::WebhookRemove, Op::WebhookTest, Op::SecretSet, Op::SecretRemove, Op::VolumePut, Op::VolumeRemove, Op::ImagePull, Op::ImageRemove,
     ];
     let changes = ROUTES.iter().filter(|r| r.changes());
     for route in changes.filter(|r| !without.contains(&r.op)) {

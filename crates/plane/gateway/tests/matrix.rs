@@ -140,9 +140,10 @@ fn request(route: &Route, subject: &str) -> Request {
     request
 }
 
-/// Secrets and volumes have no id: a name means that of the caller's own namespace. The tests of projects try another's.
+/// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
 fn is_about_one(route: &Route) -> bool {
-    route.path_params().next().is_some() && !matches!(route.noun, Noun::Secrets | Noun::Volumes)
+    route.path_params().next().is_some()
+        && !matches!(route.noun, Noun::Secrets | Noun::Volumes | Noun::Webhooks)
 }
 
 /// The message of an error, without what was asked about.
@@ -187,7 +188,7 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                     );
                     if answer.status == 404
                         && route.reach == Reach::Namespaced
-                        && route.noun != Noun::Secrets
+                        && !matches!(route.noun, Noun::Secrets | Noun::Webhooks)
                     {
                         let said = message(&answer, &subject);
                         assert!(!said.contains("IT"), "{cell}: {said}");

@@ -141,28 +141,21 @@ async fn a_reader_that_takes_nothing_is_cut_off() {
 #[tokio::test]
 async fn bodies_that_do_not_fit_are_told_to_come_again() {
     let server = bare(GatewayConfig {
-        bodies_max: 1 << 20,
+        spool_max: 1 << 20,
         room_wait: Duration::from_millis(100),
         ..config()
     })
     .await;
     let token = server.token(Role::Admin).await;
-    let head = |bytes: usize| {
-        format!(
-            "POST /api/v1/jobs HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\ncontent-length: {bytes}\r\n\r\n{{"
-        )
-    };
     let mut first = TcpStream::connect(server.address).await.unwrap();
-    first.write_all(head(1 << 20).as_bytes()).await.unwrap();
-    // Until the first one has its room, the second one may be the one that waits for its body.
-    let refused = loop {
-        let mut second = TcpStream::connect(server.address).await.unwrap();
-        second.write_all(head(1 << 20).as_bytes()).await.unwrap();
-        let answer = tokio::time::timeout(Duration::from_secs(5), ends(second)).await;
-        if let Ok(answer) = answer {
-            break http::parse(&answer);
-        }
-    };
+    let head = format!(
+        "POST /api/v1/jobs HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\ntransfer-encoding: chunked\r\n\r\n200000\r\n"
+    );
+    first
+        .write_all(&[head.as_bytes(), &vec![b' '; 2 << 20]].concat())
+        .await
+        .unwrap();
+    let refused = http::parse(&ends(first).await);
     assert_eq!(refused.header("retry-after"), Some("2"));
     let error = refused.error(429);
     assert_eq!(error["retryable"], true);
@@ -173,7 +166,6 @@ async fn bodies_that_do_not_fit_are_told_to_come_again() {
     // Small ones are not kept out by it.
     let small = Request::post("/api/v1/jobs", "{}").token(&token);
     server.ask(small).await.error(400);
-    drop(first);
     let body = format!("{{\"job\": \"A\", \"x\": \"{}\"}}", "x".repeat(200_000));
     server
         .ask(Request::post("/api/v1/jobs", body).token(&token))
@@ -193,5 +185,32 @@ async fn it_is_not_served_off_loopback() {
     assert!(
         message.contains("without TLS") && message.contains("nothing was started"),
         "{message}"
+    );
+}
+
+#[tokio::test]
+async fn a_connection_that_has_asked_may_idle_for_longer_than_a_new_one() {
+    let server = bare(GatewayConfig {
+        header_timeout: Duration::from_secs(2),
+        ..config()
+    })
+    .await;
+    let mut pooled = TcpStream::connect(server.address).await.unwrap();
+    pooled
+        .write_all(b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n")
+        .await
+        .unwrap();
+    for _ in 0..2 {
+        ends(TcpStream::connect(server.address).await.unwrap()).await;
+    }
+    pooled
+        .write_all(b"GET /health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+        .await
+        .unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&ends(pooled).await)
+            .matches("HTTP/1.1 200")
+            .count(),
+        2
     );
 }

@@ -50,6 +50,8 @@ pub struct NodeConfig {
     pub sandboxes_in_memory: bool,
     /// Whether plain, unisolated tasks may run here.
     pub allow_plain: bool,
+    /// Pages of these origins may ask the API.
+    pub cors_origins: Vec<crate::CorsOrigin>,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::Offers,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -96,6 +98,7 @@ impl NodeConfig {
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
             allow_plain: false,
+            cors_origins: Vec::new(),
             offers: prism_worker::Offers::default(),
             cache_dir: None,
             plain_instead: false,

@@ -53,6 +53,7 @@ pub use joining::JoinConfig;
 pub use node::{Node, start};
 pub use prism_control::ControlError;
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
+pub use prism_gateway::CorsOrigin;
 pub use prism_identity::{ClusterId, CommonToken, JoinToken};
 pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;

@@ -93,6 +93,9 @@ pub enum Command {
     Volume(verb::volume::VolumeCommand),
     /// Keep passwords and keys for work
     Secret(verb::secret::SecretArgs),
+    /// Have a URL told when work ends or fails
+    #[command(subcommand)]
+    Webhook(verb::webhook::WebhookCommand),
     /// Look at the machines, and say which take new work
     #[command(subcommand)]
     Node(verb::node::NodeCommand),
@@ -146,6 +149,11 @@ impl Command {
                 "volume",
                 true,
                 (None, !matches!(c, verb::volume::VolumeCommand::Ls(_))),
+            ),
+            Self::Webhook(c) => (
+                "webhook",
+                true,
+                (None, !matches!(c, verb::webhook::WebhookCommand::Ls)),
             ),
             Self::Secret(_) => ("secret", true, (None, false)),
             Self::Node(c) => ("node", true, c.about()),

@@ -137,7 +137,7 @@ fn dispatch(cli: Cli, out: &Out) -> Done {
         Command::Server(verb::server::ServerCommand::Recover(args)) => {
             finish(runtime()?, verb::recover::run(&args, out))
         }
-        Command::Run(args) => finish(runtime()?, verb::run::run(&args, &globals, out)),
+        Command::Run(args) => verb::run::run(&args, &globals, out),
         Command::Server(verb::server::ServerCommand::BootstrapToken) => {
             verb::server::bootstrap_token(out)
         }
@@ -375,6 +375,7 @@ async fn carry_out(command: Command, server: &Server, out: &Out) -> Done {
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
         Command::Volume(command) => verb::volume::run(command, server, out).await,
+        Command::Webhook(command) => verb::webhook::run(command, server, out).await,
         Command::Secret(args) => verb::secret::run(args, Some(server), out).await,
         Command::Node(command) => verb::node::run(command, server, out).await,
         Command::Peer(command) => verb::peer::run(command, server, out).await,
@@ -396,19 +397,20 @@ async fn carry_out(command: Command, server: &Server, out: &Out) -> Done {
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|e| {
-            Failure::failed(
-                prism_types::Fault::Output,
-                format!("cannot start threads: {e}; nothing was done"),
-            )
-        })
+    started(tokio::runtime::Builder::new_multi_thread())
+}
+
+fn started(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {
+    builder.enable_all().build().map_err(|e| {
+        Failure::failed(
+            prism_types::Fault::Output,
+            format!("cannot start threads: {e}; nothing was done"),
+        )
+    })
 }
 
 /// Waits for the work only: a thread that still reads standard input ends with the process.
-fn finish(runtime: tokio::runtime::Runtime, work: impl Future<Output = Done>) -> Done {
+fn finish<T>(runtime: tokio::runtime::Runtime, work: impl Future<Output = T>) -> T {
     let done = runtime.block_on(work);
     runtime.shutdown_background();
     done

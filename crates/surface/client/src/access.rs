@@ -63,6 +63,7 @@ impl Events {
                     return Ok(event);
                 }
                 Ok(None) | Err(ClientError::Lost { .. }) => {
+                    self.query.since = self.query.since.max(self.stream.place);
                     self.stream = open(&self.client, &self.query).await?;
                 }
                 Err(e) => return Err(e),

@@ -142,8 +142,9 @@ impl<T: DeserializeOwned> Lines<T> {
     pub async fn next_raw(&mut self) -> Result<Option<Bytes>> {
         loop {
             match self.cutter.next().await? {
-                Some(line) if line.is_empty() => {}
-                other => return Ok(other),
+                // Spaces are signs of life.
+                Some(line) if line.trim_ascii().is_empty() => {}
+                other => return Ok(other.map(|line| line.slice_ref(line.trim_ascii_start()))),
             }
         }
     }
@@ -169,12 +170,15 @@ impl<T: DeserializeOwned> Lines<T> {
 #[derive(Debug)]
 pub struct EventStream {
     cutter: Cutter,
+    /// From where to go on, as the server last said without an event.
+    pub(crate) place: Option<u64>,
 }
 
 impl EventStream {
     pub(crate) fn new(bytes: ByteStream) -> Self {
         Self {
             cutter: Cutter::new(bytes),
+            place: None,
         }
     }
 
@@ -183,7 +187,7 @@ impl EventStream {
     /// # Errors
     /// When the connection is lost, or an event is not what was promised.
     pub async fn next(&mut self) -> Result<Option<EventView>> {
-        let mut data = String::new();
+        let (mut data, mut id) = (String::new(), None);
         while let Some(line) = self.cutter.next().await? {
             let line = String::from_utf8_lossy(&line);
             let line = line.trim_end_matches('\r');
@@ -191,6 +195,12 @@ impl EventStream {
                 return serde_json::from_str(&data)
                     .map(Some)
                     .map_err(|e| self.cutter.bytes.client.protocol(format!("an event: {e}")));
+            }
+            if line.is_empty() {
+                self.place = id.or(self.place);
+            }
+            if let Some(said) = line.strip_prefix("id:") {
+                id = said.trim().parse().ok();
             }
             if let Some(more) = line.strip_prefix("data:") {
                 data.push_str(more.trim_start());

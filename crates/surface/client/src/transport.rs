@@ -272,6 +272,25 @@ impl Client {
         })
     }
 
+    /// A client that waits no longer than this, and shares nothing with this one but its connections.
+    #[must_use]
+    pub fn probe(&self, most: Duration) -> Self {
+        let inner = Inner {
+            pool: self.inner.pool.clone(),
+            base: self.inner.base.clone(),
+            authorization: self.inner.authorization.clone(),
+            timeout: self.inner.timeout.min(most),
+            met: false.into(),
+            served: false.into(),
+            changed: false.into(),
+        };
+        Self {
+            inner: Arc::new(inner),
+            namespace: None,
+            outage: None,
+        }
+    }
+
     /// The server's address, as given.
     pub fn address(&self) -> &str {
         &self.inner.base
@@ -341,7 +360,7 @@ impl Client {
         let mut refused: Option<ClientError> = None;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let tried = tokio::time::timeout(left, self.tried(&call)).await;
+            let tried = tokio::time::timeout(left, self.tried(&call, &mut pause)).await;
             let (error, again) = match tried {
                 Ok(Ok(response)) => {
                     self.inner.served.store(true, Ordering::Relaxed);
@@ -415,14 +434,33 @@ impl Client {
         self.lost(call.key.clone(), why)
     }
 
-    /// One try: an answer that is a success, or what it was instead and whether to try again.
+    /// One try: an answer that is a success, or what it was instead and whether to try again. `pause` grows to what `Retry-After` says.
     async fn tried(
         &self,
         call: &Call,
+        pause: &mut Duration,
     ) -> std::result::Result<Response<Incoming>, (ClientError, bool)> {
         match self.attempt(call).await {
             Ok(response) if response.status().is_success() => Ok(response),
-            Ok(response) => Err(self.refusal(response, call).await),
+            Ok(response) => {
+                let header = response
+                    .headers()
+                    .get("retry-after")
+                    .and_then(|value| value.to_str().ok());
+                let asked = header
+                    .and_then(|said| prism_api::retry_after(said, std::time::SystemTime::now()))
+                    .unwrap_or_default();
+                let (error, again) = self.refusal(response, call).await;
+                // The header is this, rounded up to seconds.
+                let exact = match &error {
+                    ClientError::Api { body, .. } => body.details["retry_after_ms"]
+                        .as_u64()
+                        .filter(|ms| ms.div_ceil(1000) == asked.as_secs()),
+                    _ => None,
+                };
+                *pause = exact.map_or(asked, Duration::from_millis).max(*pause);
+                Err((error, again))
+            }
             Err(Broken {
                 verdict: Some(verdict),
                 ..
@@ -493,6 +531,7 @@ impl Client {
     /// Reads an error body; also whether to try again.
     async fn refusal(&self, response: Response<Incoming>, call: &Call) -> (ClientError, bool) {
         let status = response.status().as_u16();
+        let is_invited = response.headers().contains_key("retry-after");
         let body = match Limited::new(response.into_body(), 1 << 20).collect().await {
             Ok(body) => body.to_bytes(),
             Err(e) => return (self.lost(None, e.to_string()), false),
@@ -516,10 +555,25 @@ impl Client {
                 );
                 (ClientError::Tls { address, why }, false)
             }
+            Err(_) if matches!(status, 413 | 429) => {
+                let why = match status {
+                    413 => {
+                        "a proxy refuses a request of this size (413): let it take 24 MiB, in nginx with client_max_body_size"
+                    }
+                    _ => "a proxy refuses so many requests (429)",
+                };
+                let rejection = prism_types::Rejection {
+                    retryable: status == 429,
+                    ..prism_types::Rejection::new(prism_types::Reason::Overloaded, why)
+                };
+                let body = Box::new(ErrorBody::new(&rejection, ""));
+                (ClientError::Api { status, body }, rejection.retryable)
+            }
             // A proxy whose server is away. Whether it has passed the request on is not known.
             Err(_) if matches!(status, 502..=504) => {
                 let why = format!("a proxy answers {status} in the server's place");
-                let again = call.repeatable && self.inner.served.load(Ordering::Relaxed);
+                let again =
+                    call.repeatable && (is_invited || self.inner.served.load(Ordering::Relaxed));
                 (self.lost(call.key.clone(), why), again)
             }
             Err(_) => (

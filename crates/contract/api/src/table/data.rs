@@ -15,13 +15,6 @@ const TASK: Param = param(
     "index of one task",
 );
 
-const fn silent(route: Route) -> Route {
-    Route {
-        success: 204,
-        ..route
-    }
-}
-
 pub(super) const ROUTES: &[Route] = &[
     row(
         Method::Post,
@@ -33,13 +26,13 @@ pub(super) const ROUTES: &[Route] = &[
     .query(&[WITHIN])
     .takes(json::<ContentsOffer>())
     .answers(json::<Page<MissingContent>>()),
-    silent(row(
+    row(
         Method::Post,
         Op::ContentWrite,
         "/api/v1/contents",
         Noun::Jobs,
         "upload a line of JSON, [{sha256, size, offset, length}], then those bytes",
-    ))
+    )
     .query(&[WITHIN])
     .large()
     .takes(Payload::Raw),
@@ -91,13 +84,13 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .takes(Payload::Raw)
     .answers(json::<SecretView>()),
-    silent(row(
+    row(
         Method::Delete,
         Op::SecretRemove,
         "/api/v1/secrets/{name}",
         Noun::Secrets,
         "remove a secret",
-    )),
+    ),
     row(
         Method::Get,
         Op::VolumeList,
@@ -116,13 +109,13 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .takes(json::<VolumeCreate>())
     .answers(json::<VolumeView>()),
-    silent(row(
+    row(
         Method::Delete,
         Op::VolumeRemove,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
         "remove a managed volume with its files",
-    )),
+    ),
     row(
         Method::Post,
         Op::ImagePull,
@@ -151,12 +144,12 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .role(Role::Submitter)
     .answers(json::<ImageView>()),
-    silent(row(
+    row(
         Method::Delete,
         Op::ImageRemove,
         "/api/v1/images/{name}",
         Noun::Images,
         "remove an image from the nodes that are connected",
-    ))
+    )
     .role(Role::Operator),
 ];

@@ -4,7 +4,8 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, json, lines};
 use crate::row::{
-    CURSOR, FOLLOW, LABEL, LIMIT, NAMESPACE, OFFSET, PATH, STREAM, WITHIN, get, param, post, row,
+    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FOLLOW, LABEL, LAST_EVENT, LIMIT,
+    NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STREAM, WITHIN, get, param, post, row,
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FileList, Page, Role,
@@ -16,7 +17,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxCreate,
         "/api/v1/sandboxes",
         Noun::Sandboxes,
-        "make a sandbox; answers when it runs or has failed",
+        "make a sandbox; answers when it runs or has failed, or after 10 s with what it waits for",
     )
     .query(&[
         crate::row::FIT,
@@ -42,6 +43,17 @@ pub(super) const ROUTES: &[Route] = &[
         LABEL,
         NAMESPACE,
         crate::row::OWNER,
+        ORDER,
+        CREATED_AFTER,
+        CREATED_BEFORE,
+        param("name", ParamKind::Text, "only those with this name"),
+        param(
+            "state",
+            ParamKind::Choices(&[
+                "PENDING", "STARTING", "RUNNING", "STOPPING", "STOPPED", "FAILED",
+            ]),
+            "only those in one of these states",
+        ),
         param("all", ParamKind::Flag, "those that are over as well"),
         param("kept", ParamKind::Flag, "all whose files are kept as well"),
     ])
@@ -52,6 +64,14 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "a sandbox, by id or name",
     )
+    .query(&[
+        WITHIN,
+        param(
+            "wait",
+            ParamKind::Duration(600),
+            "answer when it runs or is over, or as it is after this time",
+        ),
+    ])
     .answers(json::<SandboxView>()),
     row(
         Method::Delete,
@@ -81,6 +101,9 @@ pub(super) const ROUTES: &[Route] = &[
         STREAM,
         OFFSET,
         FOLLOW,
+        OUTPUT_FORMAT,
+        LAST_EVENT,
+        ACCESS_TOKEN,
     ])
     .answers(Payload::Raw),
     post(
@@ -114,14 +137,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "an exec",
     )
-    .query(&[
-        WITHIN,
-        param(
-            "wait",
-            ParamKind::Integer(600),
-            "wait up to so many seconds for its end",
-        ),
-    ])
+    .query(&[WITHIN, crate::row::WAIT])
     .answers(json::<ExecView>()),
     get(
         Op::ExecOutput,
@@ -129,7 +145,15 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "its output",
     )
-    .query(&[WITHIN, STREAM, OFFSET, FOLLOW])
+    .query(&[
+        WITHIN,
+        STREAM,
+        OFFSET,
+        FOLLOW,
+        OUTPUT_FORMAT,
+        LAST_EVENT,
+        ACCESS_TOKEN,
+    ])
     .answers(Payload::Raw),
     post(
         Op::ExecInput,

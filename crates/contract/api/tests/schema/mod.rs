@@ -9,6 +9,9 @@ const KNOWN: &[&str] = &[
     "type",
     "enum",
     "anyOf",
+    "oneOf",
+    "not",
+    "maxProperties",
     "properties",
     "required",
     "additionalProperties",
@@ -40,7 +43,7 @@ pub fn check(document: &Value, schema: &Value, value: &Value, at: &str) -> Resul
         }
         return check(document, target, value, at);
     }
-    if let Some(any) = keywords.get("anyOf") {
+    if let Some(any) = keywords.get("anyOf").or(keywords.get("oneOf")) {
         let tried: Vec<_> = any
             .as_array()
             .unwrap()
@@ -50,6 +53,12 @@ pub fn check(document: &Value, schema: &Value, value: &Value, at: &str) -> Resul
         if !tried.iter().any(Result::is_ok) {
             return Err(format!("{at}: {value} is none of {tried:?}"));
         }
+    }
+    if keywords
+        .get("not")
+        .is_some_and(|not| check(document, not, value, at).is_ok())
+    {
+        return Err(format!("{at}: {value} is ruled out"));
     }
     if let Some(words) = keywords.get("enum")
         && !words.as_array().unwrap().contains(value)

@@ -37,6 +37,7 @@ mod submit;
 mod task;
 mod tick;
 mod token;
+mod webhook;
 
 use std::sync::Arc;
 
@@ -138,6 +139,9 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::Returned { node, tasks } => Ok(task::returned(d, *node, tasks, Returned)),
         Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
+        Command::SetWebhook(new) => webhook::set(d, new),
+        Command::AdvanceWebhook(id, progress) => Ok(webhook::advance(d, *id, progress)),
+        Command::RemoveWebhook(namespace, name) => webhook::remove(d, namespace, name),
         Command::SetSecret(new) => secret::set(d, new),
         Command::RemoveSecret(namespace, name) => secret::remove(d, namespace, name),
         Command::Tick => Ok(tick::tick(d)),

@@ -172,6 +172,9 @@ pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection>
     let state = d.state;
     let sandboxes = state.sandboxes().filter(|s| s.spec.namespace == *name);
     sandboxes.for_each(|s| super::sandbox::forget(d, s));
+    let hooks = state.webhooks().filter(|hook| hook.namespace == *name);
+    d.changes
+        .extend(hooks.map(|hook| Change::WebhookRemoved(name.clone(), hook.name.clone())));
     let secrets = state.secrets().filter(|secret| secret.namespace == *name);
     d.changes
         .extend(secrets.map(|secret| Change::SecretRemoved(name.clone(), secret.name.clone())));

@@ -34,6 +34,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "specs/",
     "sweeps/",
     "tasks/",
+    "webhooks/",
 ];
 
 /// Those of them that are unknown in a cluster that has nothing in it: what a restore that broke off leaves begins so.
@@ -266,6 +267,15 @@ impl Work {
             .iter()
             .map(|(id, by)| Change::Owner(*id, by.clone()));
         self.take(all.chain(denied).chain(owners).collect());
+        let progress = crate::WebhookProgress {
+            next: self.state.meta.events_next,
+            ..Default::default()
+        };
+        let renumbered = own.webhooks().cloned().map(|hook| crate::WebhookRecord {
+            progress: progress.clone(),
+            ..hook
+        });
+        self.take(renumbered.map(Box::new).map(Change::Webhook).collect());
         self.take(own.secrets().cloned().map(Change::Secret).collect());
         self.take(self.state.stray_owners().collect());
         let of_backup = self

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::DOCUMENT_MAX;
 use crate::files::{invalid, link, private_dir};
-use crate::http::retrying;
 use crate::registry::{Repository, first_of};
 use crate::{Peers, Scope};
+use prism_http::retrying;
 
 const AT_ONCE: usize = 3;
 const INDEX_DEPTH_MAX: usize = 3;

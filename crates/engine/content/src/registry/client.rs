@@ -8,8 +8,8 @@ use url::Url;
 
 use super::docker_config::{self, TOKEN_USER};
 use crate::files::{invalid, sha256_of};
-use crate::http::{self, Response, header};
 use crate::images::DOCUMENT_MAX;
+use prism_http::{self as http, Response, header};
 
 const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
                       application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json, */*";

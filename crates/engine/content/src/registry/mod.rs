@@ -152,7 +152,7 @@ impl Registries {
             urls.extend(
                 Url::parse(&format!("http://{host}"))
                     .ok()
-                    .filter(crate::http::is_loopback),
+                    .filter(prism_http::is_loopback),
             );
             urls.extend(Url::parse(&format!("https://{host}")));
         }

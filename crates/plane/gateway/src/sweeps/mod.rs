@@ -145,6 +145,10 @@ async fn id_of(app: &App, ask: &Ask) -> Answered<JobId> {
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let id = id_of(app, ask).await?;
+    let _kept_until_read = app.control.hold(id);
+    if let Some(limit) = ask.query.duration("wait") {
+        crate::watch::job_end(app, ask, id, limit).await?;
+    }
     if !ask.query.flag("summary") {
         return by_id(app, id).await;
     }
@@ -184,7 +188,12 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let is_sweep = |job: &Job| job.spec().sweep().is_some();
     let items = jobs::select(app, ask, is_sweep, summary).await?;
-    answer::json(&page(items, limit(ask)?, "j", |s| s.id.to_string()))
+    answer::json(&page(
+        items,
+        limit(ask)?,
+        &crate::list::tag(ask, "j", "asc"),
+        |s| s.id.to_string(),
+    ))
 }
 
 pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
@@ -202,7 +211,7 @@ pub(crate) async fn results(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body
         .control
         .read(|s| s.job(id).map(|job| Beams::of(app, job)));
     let beams = beams.await.ok_or_else(|| gone(id))?;
-    if ask.query.text("format") != Some("csv") && !ask.accepts("text/csv") {
+    if ask.prefers(&["application/json", "text/csv"]) != "text/csv" {
         return Ok(stream::answer(app, "application/json", |sink| {
             whole::write_completed(beams, sink)
         }));

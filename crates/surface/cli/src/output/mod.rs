@@ -164,6 +164,9 @@ impl Out {
         };
         let shown = to_terminal.then(|| screen.feed(piece));
         let bytes = shown.map_or_else(|| piece.to_vec(), String::into_bytes);
+        if bytes.is_empty() {
+            return Ok(());
+        }
         let written = tokio::task::spawn_blocking(move || {
             if is_error {
                 // Both may be one pipe, in which two pieces must not mix.

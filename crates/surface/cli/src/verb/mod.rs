@@ -25,3 +25,4 @@ pub mod server;
 pub mod sweep;
 pub mod token;
 pub mod volume;
+pub mod webhook;

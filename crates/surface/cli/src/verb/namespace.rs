@@ -202,16 +202,7 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &Out) -> Done 
             keep.set(answer, server, out).await?;
         }
         NamespaceCommand::Set { name, quota, keep } => {
-            let known = Ask::new(Op::NamespaceGet).at(name.as_str());
-            let known: NamespaceView = typed(&server.ask(known).await?)?;
-            let old = Quota {
-                cpu: known.quota.cpu,
-                memory: known.quota.memory,
-                disk: known.quota.disk,
-                instances: known.quota.instances,
-                sandboxes: known.quota.sandboxes,
-            };
-            let answer = put(server, &name, &quota.over(old), false).await?;
+            let answer = change(server, &name, &quota).await?;
             keep.set(answer, server, out).await?;
         }
         NamespaceCommand::Ls(watch) => {
@@ -227,6 +218,37 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &Out) -> Done 
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Changes what is said and nothing else, whoever changes the rest meanwhile.
+async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value, Failure> {
+    let said = [
+        ("cpu", quota.cpu.is_some()),
+        ("memory", quota.memory.is_some()),
+        ("disk", quota.disk.is_some()),
+        ("instances", quota.instances.is_some()),
+        ("sandboxes", quota.sandboxes.is_some()),
+    ];
+    let all = serde_json::json!(quota.over(UNLIMITED));
+    let body: Value = said
+        .iter()
+        .filter(|(_, is_said)| *is_said)
+        .map(|(field, _)| (*field, all[field].clone()))
+        .collect();
+    let known = server
+        .ask(Ask::new(Op::NamespaceGet).at(name.as_str()))
+        .await?;
+    let ask = Ask::new(Op::NamespacePut)
+        .at(name.as_str())
+        .query("new", false)
+        .query("merge", true);
+    match server.ask(ask.bytes(body.to_string().into())).await {
+        // A server of an earlier release takes only the whole.
+        Err(e) if e.message().contains("unknown query parameter") => {
+            put(server, name, &quota.over(typed(&known["quota"])?), false).await
+        }
+        answer => answer,
+    }
 }
 
 async fn put(server: &Server, name: &Name, quota: &Quota, new: bool) -> Result<Value, Failure> {

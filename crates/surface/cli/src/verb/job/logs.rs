@@ -368,6 +368,7 @@ async fn copy_to(
             }
             Err(e) => return Err(e),
         };
+        let opened = std::time::Instant::now();
         copied.attempt = bytes.attempt();
         let mut at = query.offset.unwrap_or(0);
         if let Some(first) = bytes.offset().filter(|first| *first > at) {
@@ -391,6 +392,8 @@ async fn copy_to(
                     tries = 0;
                 }
                 Ok(None) => return Ok(copied),
+                // A proxy cuts an output that is silent.
+                Err(_) if query.follow && opened.elapsed().as_secs() > 0 => break,
                 Err(e) if tries < TRIES => {
                     tries += 1;
                     out.detail(&e.to_string());

@@ -25,6 +25,7 @@ mod share;
 mod single;
 
 use std::cell::Cell;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use clap::Args;
@@ -91,8 +92,13 @@ pub struct RunArgs {
 ///
 /// # Errors
 /// When the file is wrong, the server or node cannot be used, or the output cannot be written.
-pub async fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
-    let done = place_and_run(args, globals, out).await;
+pub fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
+    // Only a node of its own needs threads. A short run on a server would wait for them to wake at each request.
+    let alone = crate::started(tokio::runtime::Builder::new_current_thread())?;
+    let done = crate::finish(alone, try_server(args, globals, out)).and_then(|tried| match tried {
+        Break(exit) => Ok(exit),
+        Continue(work) => crate::finish(crate::runtime()?, without_server(work, args, out)),
+    });
     crate::input::remove_spooled();
     done
 }
@@ -101,14 +107,19 @@ pub fn is_gone(target: &crate::settings::Target) -> bool {
     target.may_be_gone() && !crate::context::answers_here(&target.api)
 }
 
-async fn place_and_run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
+/// Runs it on the server, or hands it back with its digest.
+async fn try_server(
+    args: &RunArgs,
+    globals: &Globals,
+    out: &Out,
+) -> Result<ControlFlow<Exit, (Submission, String)>, Failure> {
     let runs_here = || {
         args.local
             || crate::starting::target(globals)
                 .is_ok_and(|target| target.as_ref().is_none_or(is_gone))
     };
     let Some(mut submission) = args.what.submission(&runs_here, out)? else {
-        return Ok(Exit::Ok);
+        return Ok(Break(Exit::Ok));
     };
     if globals.typed_timeout().is_some() {
         out.note(job::NO_TIME_LIMIT);
@@ -134,8 +145,18 @@ async fn place_and_run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
     if let Some(server) = place
         && reach::suits(&server, &submission.spec, out).await
     {
-        return on_server(&server, (&submission, &home), &digest, args, out).await;
+        return on_server(&server, (&submission, &home), &digest, args, out)
+            .await
+            .map(Break);
     }
+    Ok(Continue((submission, digest)))
+}
+
+async fn without_server(
+    (mut submission, digest): (Submission, String),
+    args: &RunArgs,
+    out: &Out,
+) -> Done {
     let is_settled = submission.spec.after.is_empty();
     let upstream = after::settle_run(&mut submission, args.new)?;
     let digest = if is_settled {

@@ -27,16 +27,15 @@ pub async fn reachable(
     globals: &Globals,
     out: &Out,
 ) -> Result<Option<Server>, Failure> {
-    let probe = Server::new(&target, globals.patience().min(PROBE), out)?;
-    let client = probe.client();
+    let server = Server::new(&target, globals.patience(), out)?;
+    let client = server.client().probe(PROBE);
     let asked = match target.may_be_gone() {
         // Only a node that knows the token is the one that made it.
         true => client.cluster().await.map(drop),
         false => client.health().await.map(drop),
     };
     let Err(error) = asked else {
-        return Server::new(&target, globals.patience(), out)
-            .map(|s| Some(s.outlasting_reboots(globals)));
+        return Ok(Some(server.outlasting_reboots(globals)));
     };
     if target.may_be_gone()
         && let Some(what) = instead(&error)
@@ -49,8 +48,7 @@ pub async fn reachable(
     }
     if error.reason().is_some() {
         // It is there; what it thinks of the run, it says when it is asked for that.
-        return Server::new(&target, globals.patience(), out)
-            .map(|s| Some(s.outlasting_reboots(globals)));
+        return Ok(Some(server.outlasting_reboots(globals)));
     }
     if let ClientError::Tls { .. } | ClientError::NotTheServer { .. } = error {
         return Err(error.into());
@@ -61,19 +59,19 @@ pub async fn reachable(
 /// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
 pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     let target = server.target();
-    let is_own = !target.named && crate::context::answers_here(&target.api);
+    let is_own = || !target.named && crate::context::answers_here(&target.api);
     // An image is of a server, and needs a sandbox here too.
     let can_run_plain = spec.isolation == IsolationSpec::Sandbox && spec.image == ImageRef::Host;
-    if (target.may_be_gone() || is_own) && can_run_plain {
+    if can_run_plain && (target.may_be_gone() || is_own()) {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
         if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
             out.note("the server of this machine can make no sandboxes; running here instead");
             return false;
         }
     }
-    if is_own
-        && spec.has_project()
+    if spec.has_project()
         && !spec.volumes.is_empty()
+        && is_own()
         && crate::project::upload::shows_own_folders(server).await == Some(false)
     {
         out.note("the server of this machine shows tasks none of your folders (--allow-plain); running here instead");

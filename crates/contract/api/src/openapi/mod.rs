@@ -1,5 +1,8 @@
 //! The OpenAPI 3.1 document, made from the table of routes and the wire types' own schemas. Pure; the gateway serves it.
 
+mod plain_types;
+mod requests;
+
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -19,6 +22,9 @@ pub fn openapi(version: &str) -> Value {
             .or_insert_with(|| Value::Object(Map::new()));
         entry[route.method.as_str().to_ascii_lowercase()] = operation;
     }
+    crate::WebhookMessage::schema(&mut defs);
+    requests::refine(&mut defs);
+    defs.values_mut().for_each(plain_types::rewrite);
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -27,6 +33,7 @@ pub fn openapi(version: &str) -> Value {
             "description": "Jobs, sweeps and sandboxes on machines you own.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
+        "servers": [{"url": "/"}],
         "paths": paths,
         "components": {
             "schemas": defs,
@@ -43,7 +50,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
     let mut parameters: Vec<Value> = route
         .path_params()
         .map(|name| {
-            json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})
+            json!({"name": name, "in": "path", "required": true, "schema": {"type": "string", "minLength": 1, "maxLength": 200}})
         })
         .collect();
     parameters.extend(route.query.iter().map(query_parameter));
@@ -51,15 +58,22 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         parameters.push(json!({
             "name": "Idempotency-Key", "in": "header", "required": false,
             "description": "any text of visible ASCII; the same key with the same request is carried out once",
-            "schema": {"type": "string", "minLength": 1, "maxLength": KEY_MAX},
+            "schema": {"type": "string", "minLength": 1, "maxLength": KEY_MAX, "pattern": "^[!-~]+$"},
         }));
     }
-    if route.op == Op::EventList {
-        parameters.push(json!({
-            "name": "Last-Event-ID", "in": "header", "required": false,
-            "description": "the last number that was seen; as `since`",
-            "schema": {"type": "integer"},
-        }));
+    let header = |name, doc| json!({"name": name, "in": "header", "required": false, "description": doc, "schema": {"type": "string"}});
+    if route.has_events() {
+        parameters.push(header(
+            "Last-Event-ID",
+            "the id of the last server-sent event that was seen",
+        ));
+    }
+    if route.has_etag() || route.op == Op::JobFile {
+        parameters.push(header("If-Match", "only while it has this ETag; else 412"));
+        parameters.push(header(
+            "If-None-Match",
+            "only unless it has this ETag; with *, only if it is not there",
+        ));
     }
     let mut operation = json!({
         "operationId": route.op.name(),
@@ -81,7 +95,10 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             });
         }
     }
-    if let Some(content) = content(&route.request, defs) {
+    if let Some(mut content) = content(&route.request, defs) {
+        if let Some(json) = content.get_mut("application/json") {
+            json["example"] = requests::example(route.op);
+        }
         operation["requestBody"] = json!({"required": !route.request_optional, "content": content});
     }
     operation
@@ -98,6 +115,15 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             media.extend(content);
         }
     }
+    if route.has_events() {
+        media
+            .entry("text/event-stream")
+            .or_insert(json!({"schema": {"type": "string"}}));
+    }
+    if route.has_etag() && route.method != Method::Delete {
+        success["headers"] =
+            json!({"ETag": {"description": "for If-Match", "schema": {"type": "string"}}});
+    }
     if !media.is_empty() {
         success["content"] = Value::Object(media);
     }
@@ -106,7 +132,25 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         let not_ready = json!({"description": "not ready", "content": success["content"]});
         all.insert("503".to_owned(), not_ready);
     }
-    all.insert(route.success.to_string(), success);
+    all.insert(route.success.to_string(), success.clone());
+    if route.op == Op::JobFile {
+        all.insert(
+            "206".to_owned(),
+            json!({"description": "the part that Range names", "content": success["content"]}),
+        );
+    }
+    if matches!(route.op, Op::JobFile | Op::FileGet) {
+        all.insert(
+            "304".to_owned(),
+            json!({"description": "it still has the ETag of If-None-Match"}),
+        );
+    }
+    if route.has_events() && route.op != Op::EventList {
+        all.insert(
+            "204".to_owned(),
+            json!({"description": "Last-Event-ID is that of its end"}),
+        );
+    }
     all.insert(
         "default".to_owned(),
         json!({"description": "an error", "content": {"application/json": {"schema": error}}}),
@@ -116,8 +160,26 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
 
 fn query_parameter(param: &Param) -> Value {
     let schema = match param.kind {
-        ParamKind::Integer(max) => json!({"type": "integer", "minimum": 0, "maximum": max}),
-        ParamKind::Duration(_) => json!({"type": "string", "pattern": "^[0-9]+(ms|s|m)?$"}),
+        ParamKind::Integer(_) if param.name == "limit" => {
+            json!({"type": "integer", "format": "int32", "minimum": 1})
+        }
+        ParamKind::Integer(u64::MAX) => json!({"type": "integer", "format": "int64", "minimum": 0}),
+        ParamKind::Integer(max) => {
+            json!({"type": "integer", "format": "int64", "minimum": 0, "maximum": max})
+        }
+        ParamKind::Duration(_) => {
+            json!({"type": "string", "pattern": "^([0-9]+|([0-9]+(ms|s|m))+)$"})
+        }
+        ParamKind::Time => {
+            json!({"type": "string", "description": "RFC 3339, a date (UTC), or Unix milliseconds"})
+        }
+        ParamKind::Texts => json!({"type": "array", "items": {"type": "string"}}),
+        ParamKind::Choices(words) => {
+            json!({"type": "array", "items": {"type": "string", "enum": words}})
+        }
+        ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => {
+            prism_types::Name::schema(&mut Definitions::new())
+        }
         ParamKind::Flag => json!({"type": "boolean"}),
         ParamKind::Text => json!({"type": "string"}),
         ParamKind::Choice(words) => json!({"type": "string", "enum": words}),

@@ -1,4 +1,8 @@
-//! The HTTP client for registries and buckets: the machine's trusted roots and proxy variables, and no wait without an end.
+//! The HTTP client for registries, buckets and webhooks: the machine's trusted roots and proxy variables, and no wait without an end.
+
+#![forbid(unsafe_code)]
+
+mod post;
 
 use std::io::{self, Read};
 use std::net::IpAddr;
@@ -9,7 +13,10 @@ use base64::Engine;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 
-pub(crate) type Response = ureq::http::Response<Body>;
+pub use post::{Destination, Posted};
+
+/// An answer whose body is yet to be read.
+pub type Response = ureq::http::Response<Body>;
 
 static ROOTS: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
     let found = rustls_native_certs::load_native_certs().certs;
@@ -35,7 +42,8 @@ pub fn roots_pem() -> String {
     ROOTS.iter().map(pem).collect()
 }
 
-pub(crate) fn address_of(url: &url::Url) -> Option<IpAddr> {
+/// The address of a URL that needs no lookup.
+pub fn address_of(url: &url::Url) -> Option<IpAddr> {
     match url.host()? {
         url::Host::Domain(name) => (name == "localhost").then_some([127, 0, 0, 1].into()),
         url::Host::Ipv4(address) => Some(address.into()),
@@ -43,12 +51,20 @@ pub(crate) fn address_of(url: &url::Url) -> Option<IpAddr> {
     }
 }
 
-pub(crate) fn is_loopback(url: &url::Url) -> bool {
+/// Whether it names this machine.
+pub fn is_loopback(url: &url::Url) -> bool {
     address_of(url).is_some_and(|address| address.is_loopback())
 }
 
 /// A client for a server, which trusts these roots too. It follows no redirect by itself.
-pub(crate) fn agent(server: &url::Url, mut roots: Vec<Certificate<'static>>) -> Agent {
+pub fn agent(server: &url::Url, roots: Vec<Certificate<'static>>) -> Agent {
+    settings(server, roots).build().into()
+}
+
+fn settings(
+    server: &url::Url,
+    mut roots: Vec<Certificate<'static>>,
+) -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
     roots.extend(ROOTS.iter().cloned());
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::new_with_certs(&roots))
@@ -66,16 +82,15 @@ pub(crate) fn agent(server: &url::Url, mut roots: Vec<Certificate<'static>>) -> 
         .timeout_connect(short)
         .timeout_per_read(long)
         .timeout_per_write(long)
-        .build()
-        .into()
 }
 
-pub(crate) fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+/// A header that is text.
+pub fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
 /// A body of at most so many bytes.
-pub(crate) fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
+pub fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     response
         .into_body()
@@ -83,15 +98,16 @@ pub(crate) fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
         .take(most + 1)
         .read_to_end(&mut bytes)?;
     match bytes.len() as u64 > most {
-        true => Err(crate::files::invalid(format!(
-            "its answer has more than {most} bytes"
-        ))),
+        true => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("its answer has more than {most} bytes"),
+        )),
         false => Ok(bytes),
     }
 }
 
 /// An error for an answer that is no success, with the server's own words.
-pub(crate) fn success(response: Response) -> io::Result<Response> {
+pub fn success(response: Response) -> io::Result<Response> {
     let status = response.status();
     let kind = match status.as_u16() {
         200..300 => return Ok(response),
@@ -120,7 +136,7 @@ pub(crate) fn success(response: Response) -> io::Result<Response> {
 }
 
 /// Tries four times what may go well the next time.
-pub(crate) fn retrying<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub fn retrying<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     use io::ErrorKind::{ConnectionRefused, InvalidData, NotFound, PermissionDenied, StorageFull};
     for pause in [100, 500, 2_000] {
         match attempt() {

@@ -1,10 +1,15 @@
 //! `/events`: pages of what happened, or server-sent events that go on.
 
+mod follow;
+mod kinds;
+
+use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use bytes::Bytes;
+pub(crate) use follow::{follows, gap, removed_event};
+pub(crate) use kinds::check_kind;
 use prism_api::{AuditView, EventPage, EventView, Page, RemovedEvents, Role};
 use prism_state::{
     Actor, Audit, AuditCheck, EventRecord, Sight, State, Subject, decode_event, decode_history,
@@ -18,28 +23,9 @@ use crate::app::App;
 use crate::ask::Ask;
 use crate::list;
 use crate::refuse::{Answered, Refusal};
-use crate::stream::{self, Sink};
 
 /// Events that are read from the store at once.
 const RANGE_ITEMS: usize = 256;
-/// What the kinds of events begin with.
-const FAMILIES: &[&str] = &[
-    "audit",
-    "ca",
-    "cluster",
-    "gossip",
-    "job",
-    "join_token",
-    "member",
-    "namespace",
-    "node",
-    "sandbox",
-    "server",
-    "task",
-    "token",
-];
-/// About what an event takes, bytes.
-const EVENT_BYTES: usize = 512;
 
 fn subject(subject: &Subject) -> String {
     match subject {
@@ -88,39 +74,48 @@ fn view(record: EventRecord) -> EventView {
 }
 
 /// Which events are wanted, and there for whoever asks.
-struct Wanted {
+pub(crate) struct Wanted {
     subject: Option<String>,
-    kind: Option<String>,
+    kinds: Vec<String>,
+    period: list::Period,
     sight: Sight,
     admin: bool,
     token: Option<TokenId>,
 }
 
 impl Wanted {
+    /// What a viewer of one namespace gets of these kinds.
+    pub(crate) fn in_namespace(namespace: &prism_types::Name, kinds: Vec<String>) -> Self {
+        let sight = Sight {
+            only: Some([namespace.clone()].into()),
+            within: Some(namespace.clone()),
+        };
+        Self {
+            subject: None,
+            kinds,
+            period: list::Period::default(),
+            sight,
+            admin: false,
+            token: None,
+        }
+    }
+
     fn of(ask: &Ask) -> Answered<Self> {
         let text = |name| ask.query.text(name).map(str::to_owned);
         let caller = ask.caller.as_ref();
         let wanted = Self {
             subject: text("subject"),
-            kind: text("kind"),
+            kinds: ask
+                .query
+                .words("kind")
+                .map(check_kind)
+                .collect::<Answered<_>>()?,
+            period: list::Period::of(ask, "created")?,
             sight: ask.sight(),
             token: caller.map(|caller| caller.token),
             admin: caller.is_some_and(|caller| caller.role == Role::Admin),
         };
-        let family = wanted
-            .kind
-            .as_deref()
-            .and_then(|kind| kind.split('.').next());
-        if let Some(family) = family.filter(|family| !FAMILIES.contains(family)) {
-            let near = nearest(family, FAMILIES.iter().copied());
-            let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-            let why = format!("there are no events of kind {family:?}{near}");
-            return Err(Refusal::invalid(why).detail("field", "kind"));
-        }
-        let audit = wanted
-            .kind
-            .as_deref()
-            .is_some_and(|kind| within(kind, "audit"));
+        let audit = wanted.kinds.iter().any(|kind| within(kind, "audit"));
         if audit && !wanted.admin {
             return Err(Refusal::new(
                 Reason::Forbidden,
@@ -142,7 +137,8 @@ impl Wanted {
     fn takes(&self, event: &EventView) -> bool {
         let subject = self.subject.as_deref();
         subject.is_none_or(|id| within(&event.subject, id))
-            && self.kind.as_deref().is_none_or(|k| within(&event.kind, k))
+            && (self.kinds.is_empty() || self.kinds.iter().any(|k| within(&event.kind, k)))
+            && self.period.has(Some(event.at))
     }
 }
 
@@ -150,7 +146,7 @@ impl Wanted {
 async fn named(app: &App, ask: &Ask, text: &str) -> Answered<String> {
     let head = text.split('.').next().unwrap_or_default();
     if head.parse::<Id>().is_ok() || text == "cluster" {
-        return Ok(text.to_owned());
+        return Ok(text.to_ascii_lowercase());
     }
     let sight = ask.sight();
     let found = app.control.read(|s| {
@@ -194,15 +190,15 @@ fn within(text: &str, wanted: &str) -> bool {
 }
 
 /// What a read of stored events has found.
-struct Read {
-    wanted: Vec<EventView>,
+pub(crate) struct Read {
+    pub(crate) wanted: Vec<EventView>,
     /// Where the next one begins.
-    next: u64,
-    is_full: bool,
+    pub(crate) next: u64,
+    pub(crate) is_full: bool,
 }
 
 /// Looks at `max` events from a number on, in order.
-async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> Answered<Read> {
+pub(crate) async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> Answered<Read> {
     let mut range = KeyRange::prefix(Key::from(events_prefix().to_owned()));
     range.start = Key::from(event_key(from));
     let page = app.control.store().range(range, None, max).await?;
@@ -239,13 +235,65 @@ fn has_happened(state: &State, number: u64) -> Answered<()> {
             );
             Err(Refusal::invalid(why).detail("field", "since"))
         }
+        _ if number >= next && number > 0 => {
+            let why = format!(
+                "there is no event {number} yet: it is of another cluster, or a time, which created_after takes"
+            );
+            Err(Refusal::invalid(why).detail("field", "since"))
+        }
         _ => Ok(()),
     }
 }
 
+/// More than `limit` of the events in a range if there are so many, oldest first.
+async fn forwards(
+    app: &App,
+    wanted: &Wanted,
+    mut range: Range<u64>,
+    limit: usize,
+) -> Answered<Vec<EventView>> {
+    let mut items = Vec::new();
+    while items.len() <= limit && !range.is_empty() {
+        let some = read(app, wanted, range.start, RANGE_ITEMS).await?;
+        items.extend(
+            some.wanted
+                .into_iter()
+                .filter(|event| event.seq < range.end),
+        );
+        range.start = if some.is_full { some.next } else { range.end };
+    }
+    Ok(items)
+}
+
+/// The same newest first. The store reads forwards only, so this steps back, further each time that nothing is found.
+async fn backwards(
+    app: &App,
+    wanted: &Wanted,
+    mut range: Range<u64>,
+    limit: usize,
+) -> Answered<Vec<EventView>> {
+    let (mut items, mut step) = (Vec::new(), RANGE_ITEMS as u64);
+    while items.len() <= limit && !range.is_empty() {
+        let start = range.end.saturating_sub(step).max(range.start);
+        let some = forwards(app, wanted, start..range.end, 16 * RANGE_ITEMS).await?;
+        if some.len() > 16 * RANGE_ITEMS {
+            step /= 2;
+            continue;
+        }
+        step <<= u8::from(some.is_empty());
+        items.extend(some.into_iter().rev());
+        range.end = start;
+    }
+    Ok(items)
+}
+
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let since = ask.query.number("since").or(ask.last_event_id);
-    let follow = ask.query.given("follow");
+    let last = ask
+        .last_event_id()
+        .map(|id| id.parse().map_err(|_| crate::sse::foreign_id()));
+    let since = last.transpose()?.or(ask.query.number("since"));
+    let tag = list::tag(ask, "v", "desc");
+    let cursor: Option<u64> = list::cursor(ask, &tag)?;
     let mut wanted = Wanted::of(ask)?;
     if let Some(text) = &wanted.subject {
         wanted.subject = Some(named(app, ask, text).await?);
@@ -253,34 +301,33 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     if let Some(since) = since {
         app.control.read(|s| has_happened(s, since)).await?;
     }
-    if follow.unwrap_or_else(|| ask.accepts("text/event-stream")) {
+    let is_backwards = ask.query.text("order") == Some("desc");
+    let end = app.control.read(|s| s.meta().events_next).await;
+    let after = |number: u64| number.saturating_add(1);
+    if follows(ask) {
+        if is_backwards {
+            return Err(
+                Refusal::invalid("events that are followed come oldest first")
+                    .detail("field", "order"),
+            );
+        }
         // Without a place to start from, only what happens from now on.
-        let newest = app.control.read(|s| s.meta().events_next).await;
-        let from = since.map_or(newest, |n| n.saturating_add(1));
-        let held = app.clone();
-        return Ok(stream::answer(
+        let begin = ask.query.number("created_after").map_or(end, |_| 0);
+        return Ok(follow::answer(
             app,
-            "text/event-stream",
-            move |sink| async move {
-                send(&held, from, wanted, sink).await;
-            },
+            ask,
+            wanted,
+            since.max(cursor).map_or(begin, after),
         ));
     }
     let limit = list::limit(ask)?;
-    let cursor: Option<u64> = list::cursor(ask, "v")?;
-    let mut from = cursor.or(since).map_or(0, |n| n.saturating_add(1));
-    let removed = app.control.read(|s| s.removed_events(&wanted.sight)).await;
-    let removed = removed.filter(|removed| removed.last >= from);
-    let mut items: Vec<EventView> = Vec::new();
-    while items.len() <= limit {
-        let some = read(app, &wanted, from, RANGE_ITEMS).await?;
-        from = some.next;
-        items.extend(some.wanted);
-        if !some.is_full {
-            break;
-        }
-    }
-    let Page { items, next } = list::page(items, limit, "v", |e| e.seq.to_string());
+    let from = cursor.filter(|_| !is_backwards).or(since).map_or(0, after);
+    let items = match is_backwards {
+        true => backwards(app, &wanted, from..cursor.unwrap_or(end).min(end), limit).await?,
+        false => forwards(app, &wanted, from..end, limit).await?,
+    };
+    let removed = gap(app, &wanted, from).await;
+    let Page { items, next } = list::page(items, limit, &tag, |e| e.seq.to_string());
     let removed = removed.map(|r| RemovedEvents {
         count: r.count,
         last: r.last,
@@ -291,49 +338,6 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         next,
         removed,
     })
-}
-
-async fn send(app: &App, mut from: u64, wanted: Wanted, sink: Sink) {
-    let mut changed = app.control.changed();
-    let hello = Bytes::from_static(b": events follow\n\n");
-    if sink.send(hello).await.is_err() {
-        return;
-    }
-    loop {
-        changed.mark_unchanged();
-        let most = (sink.piece() / EVENT_BYTES).clamp(8, RANGE_ITEMS);
-        match read(app, &wanted, from, most).await {
-            Ok(events) => {
-                let full = events.is_full;
-                from = events.next;
-                let mut text = Vec::new();
-                for event in &events.wanted {
-                    text.extend_from_slice(
-                        format!("id: {}\nevent: {}\ndata: ", event.seq, event.kind).as_bytes(),
-                    );
-                    text.extend_from_slice(&answer::line(event));
-                    text.push(b'\n');
-                }
-                if !text.is_empty() && sink.send(text.into()).await.is_err() {
-                    return;
-                }
-                if full {
-                    continue;
-                }
-            }
-            Err(refusal) => return sink.break_off(&refusal.rejection.message).await,
-        }
-        tokio::select! {
-            () = sink.gone() => return,
-            () = app.stop.cancelled() => return,
-            changed = changed.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(app.config.keep_alive) => {
-                if sink.send(Bytes::from_static(b": alive\n\n")).await.is_err() {
-                    return;
-                }
-            }
-        }
-    }
 }
 
 /// `GET /events/verify`: reads every stored event as of one moment, and follows the chain of the audit events.

@@ -1,0 +1,53 @@
+//! Says what a schema says in the way that generators of clients understand.
+
+use serde_json::{Value, json};
+
+/// The keywords that belong to one type of several.
+const OWN: [(&str, &[&str]); 2] = [
+    ("array", &["items", "minItems", "maxItems"]),
+    ("object", &["properties"]),
+];
+
+/// Numbers get their width, which is 32 bits unless said, and a list of types becomes `oneOf`.
+pub(super) fn rewrite(schema: &mut Value) {
+    let Value::Object(keywords) = schema else {
+        return;
+    };
+    let kinds = keywords.get("type").map_or(Vec::new(), |kind| {
+        kind.as_array()
+            .cloned()
+            .unwrap_or_else(|| vec![kind.clone()])
+    });
+    match Vec::from_iter(
+        kinds
+            .iter()
+            .filter_map(Value::as_str)
+            .filter(|kind| *kind != "null"),
+    )[..]
+    {
+        ["integer"] => drop(keywords.entry("format").or_insert("int64".into())),
+        ["number"] => drop(keywords.entry("format").or_insert("double".into())),
+        [] | [_] => {}
+        _ => {
+            keywords.remove("type");
+            let each = kinds.iter().map(|kind| {
+                let names = OWN
+                    .iter()
+                    .filter(|(of, _)| kind == of)
+                    .flat_map(|(_, names)| *names);
+                let own = names.filter_map(|name| Some((*name, keywords.remove(*name)?)));
+                own.chain([("type", json!(kind))]).collect::<Value>()
+            });
+            let each = each.collect();
+            keywords.insert("oneOf".to_owned(), each);
+        }
+    }
+    for (keyword, inner) in keywords {
+        match (keyword.as_str(), inner) {
+            ("properties", Value::Object(fields)) => fields.values_mut().for_each(rewrite),
+            ("oneOf" | "anyOf", Value::Array(each)) => each.iter_mut().for_each(rewrite),
+            ("items" | "additionalProperties", inner) => rewrite(inner),
+            _ => {}
+        }
+    }
+}

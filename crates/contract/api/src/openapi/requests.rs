@@ -1,0 +1,111 @@
+//! What the types of requests do not say of themselves: limits, and an example that a server takes.
+
+use serde_json::{Value, json};
+
+use crate::schema::scalar;
+use crate::{Definitions, Op};
+
+/// Nobody has its key.
+const CERTIFICATE_REQUEST: &str = "\
+-----BEGIN CERTIFICATE REQUEST-----
+MIHNMHQCAQAwEjEQMA4GA1UEAwwHZXhhbXBsZTBZMBMGByqGSM49AgEGCCqGSM49
+AwEHA0IABOV6Wc9vRMIrkbxkRAxXjLUDKDFMnCUqrrXxvo5YbGNq6OmYAFADD0Sh
+JsFwVh+vD63qsvNucaRCAysZnAA5/y6gADAKBggqhkjOPQQDAgNJADBGAiEAqo+x
+9H1otaC0n50O/CCbhDLj+M31BdQ3rnUf5GAjwcQCIQDaWE3armvfQlGuu7//09If
+k2D5z/7XupLVAM9OJ6SFXA==
+-----END CERTIFICATE REQUEST-----
+";
+
+/// Where a number may stand for a text.
+const SCALARS: &[(&str, &[&str])] = &[
+    ("CaIssue", &["expires_in"]),
+    ("DrainBody", &["deadline"]),
+    (
+        "ExecBody",
+        &["timeout", "argv/items", "env/additionalProperties"],
+    ),
+    (
+        "JoinTokenCreate",
+        &["expires_in", "labels/additionalProperties"],
+    ),
+    ("LabelsBody", &["set/additionalProperties"]),
+    ("Quota", &["cpu", "memory", "disk"]),
+    ("RetentionChange", &["keep", "keep_jobs", "keep_size"]),
+    ("SignalBody", &["signal"]),
+    ("TimeoutBody", &["timeout"]),
+    ("TokenCreate", &["expires_in"]),
+    ("VolumeCreate", &["size"]),
+    ("WebhookBody", &["labels/additionalProperties"]),
+];
+
+pub(super) fn refine(defs: &mut Definitions) {
+    let mut change = |name: &str, field: &str, how: &dyn Fn(&mut Value)| {
+        how(defs
+            .get_mut(name)
+            .and_then(|schema| schema.pointer_mut(&format!("/properties/{field}")))
+            .expect("it is a field of a request"));
+    };
+    for (name, fields) in SCALARS {
+        for field in *fields {
+            change(name, field, &|schema| {
+                *schema = scalar(schema["description"].as_str().unwrap_or("a text or number"))
+            });
+        }
+    }
+    let token = json!({"name": {"minLength": 1, "maxLength": 100}, "namespaces": {"minItems": 1, "maxItems": 64}, "resources": {"minItems": 1}, "verbs": {"minItems": 1}});
+    let limits = json!({
+        "CaDeny": {"why": {"maxLength": 400}},
+        "CaIssue": token,
+        "ChannelOpen": {"connect": {"minimum": 1}, "listen": {"minimum": 1}},
+        "ExecBody": {"id": {"pattern": "^[a-z0-9-]{1,26}$"}, "argv": {"minItems": 1, "maxItems": 65_536}},
+        "JoinTokenCreate": {"uses": {"minimum": 1, "maximum": 10_000}, "from": {"maxItems": 64}, "labels": {"maxProperties": 64}},
+        "TokenCreate": token,
+        "TtySize": {"rows": {"minimum": 1}, "columns": {"minimum": 1}},
+        "WebhookBody": {"events": {"minItems": 1}},
+    });
+    for (name, fields) in entries(&limits) {
+        for (field, keywords) in entries(fields) {
+            change(name, field, &|schema| {
+                entries(keywords).for_each(|(keyword, value)| schema[keyword] = value.clone())
+            });
+        }
+    }
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+pub(super) fn example(op: Op) -> Value {
+    let sweep = |x: &[u8]| json!({"sweep": "lowest", "command": "printf '{\"loss\": %s}' {x}", "space": {"x": x}, "objective": {"minimize": "loss"}});
+    match op {
+        Op::JobSubmit => {
+            json!({"job": "hello", "command": ["echo", "{index}"], "array": 3, "timeout": "5m"})
+        }
+        Op::SweepSubmit => sweep(&[2, 3]),
+        Op::SweepExtend => sweep(&[1, 2, 3]),
+        Op::SandboxCreate => json!({"name": "box", "timeout": "30m", "resources": {"cpu": "100m"}}),
+        Op::SandboxTimeout => json!({"timeout": "30m"}),
+        Op::ExecStart => json!({"argv": ["echo", "hello"], "timeout": "30s"}),
+        Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
+        Op::ExecResize => json!({"rows": 24, "columns": 80}),
+        Op::ChannelOpen => json!({"pack": ["/work"]}),
+        Op::NodeDrain => json!({"deadline": "10m"}),
+        Op::NodeLabel => json!({"set": {"rack": "2"}}),
+        Op::TokenCreate => json!({"name": "ci", "role": "submitter", "expires_in": "90d"}),
+        Op::CaIssue => {
+            json!({"name": "example", "role": "viewer", "expires_in": "1d", "request": CERTIFICATE_REQUEST})
+        }
+        Op::CaDeny => json!({"certificate": "0".repeat(64), "why": "the laptop was lost"}),
+        Op::CaAllow => json!({"certificate": "0".repeat(64)}),
+        Op::JoinTokenCreate => json!({"uses": 1, "expires_in": "1h"}),
+        Op::NamespacePut => json!({"cpu": "8", "memory": "16Gi"}),
+        Op::NamespaceRetention => json!({"keep": "90d"}),
+        Op::ImageLoad => json!({"path": "/srv/images/debian.tar"}),
+        Op::ImagePull => json!({"name": "python:3.12-slim"}),
+        Op::ContentMissing => json!({"sha256": ["0".repeat(64)]}),
+        Op::VolumePut => json!({"size": "1Gi"}),
+        Op::WebhookPut => json!({"url": "https://ci.example/prism", "events": ["job.failed"]}),
+        _ => json!({}),
+    }
+}

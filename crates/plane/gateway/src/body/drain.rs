@@ -1,0 +1,67 @@
+//! The rest of a refused body is read and thrown away. Many clients look at the answer only when they have sent all, and would report a
+//! broken pipe in place of its status.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::http::Request;
+use axum::http::header::EXPECT;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Frame, SizeHint};
+use tokio::time::timeout;
+
+/// It ends after so much silence, and after so long in all. Its connection counts as idle meanwhile, and gives way to others.
+const SILENCE: Duration = Duration::from_secs(2);
+const LONGEST: Duration = Duration::from_secs(300);
+
+struct Drained {
+    body: Body,
+    /// Who has said `Expect: 100-continue` sends nothing until the body is asked for.
+    is_coming: bool,
+}
+
+pub(crate) fn drained(request: Request<Body>) -> Request<Body> {
+    let is_coming = !request.headers().contains_key(EXPECT);
+    request.map(|body| Body::new(Drained { body, is_coming }))
+}
+
+impl Drop for Drained {
+    fn drop(&mut self) {
+        if self.is_coming
+            && !self.body.is_end_stream()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let mut rest = std::mem::take(&mut self.body);
+            runtime.spawn(async move {
+                let discard =
+                    async { while let Ok(Some(Ok(_))) = timeout(SILENCE, rest.frame()).await {} };
+                timeout(LONGEST, discard).await
+            });
+        }
+    }
+}
+
+impl HttpBody for Drained {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        self.is_coming = !matches!(frame, Poll::Ready(None | Some(Err(_))));
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,201 @@
+//! `ETag`, `If-Match` and `If-None-Match`. Every change passes the leader, so a lock here makes the look and the change one step.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::header::ETAG;
+use axum::http::{HeaderValue, Response, StatusCode};
+use prism_api::Op;
+use prism_state::State;
+use prism_types::{Name, Noun, Reason};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use crate::app::{App, dispatch, to_the_end};
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::sandboxes::{self, Place};
+use crate::{answer, files};
+
+/// So much of a file goes into its tag: two writes may have the same time and size.
+const HASHED: usize = 64 << 10;
+
+/// What has a tag.
+enum Resource {
+    File(Place, String),
+    Record(Noun, Option<Name>, String),
+}
+
+impl Resource {
+    async fn of(app: &App, ask: &Ask) -> Answered<Self> {
+        let noun = ask.route.noun;
+        Ok(match noun {
+            Noun::Sandboxes => {
+                let path = files::path_of(ask)?;
+                Self::File(sandboxes::place(app, ask, false).await?, path)
+            }
+            Noun::Nodes => {
+                let text = ask.param("id")?;
+                Self::Record(
+                    noun,
+                    None,
+                    app.control
+                        .read(|s| s.find_node(text).map(|node| node.record().id.to_string()))
+                        .await?,
+                )
+            }
+            Noun::Namespaces => Self::Record(noun, None, ask.param("name")?.to_owned()),
+            _ => Self::Record(
+                noun,
+                Some(app.namespace(ask).await?),
+                ask.param("name")?.to_owned(),
+            ),
+        })
+    }
+
+    fn key(&self) -> String {
+        match self {
+            Self::File(place, path) => format!(
+                "file {} {:?}",
+                place.id,
+                std::path::Path::new(path).components()
+            ),
+            Self::Record(noun, namespace, name) => format!("{noun} {namespace:?} {name}"),
+        }
+    }
+
+    /// `None` if it is not there.
+    async fn tag(&self, app: &App) -> Answered<Option<String>> {
+        let digest = match self {
+            Self::Record(noun, namespace, name) => {
+                let found = app
+                    .control
+                    .read(|s| settings(s, *noun, namespace.as_ref(), name))
+                    .await;
+                found.map(|found| Sha256::digest(found.to_string()))
+            }
+            Self::File(place, path) => {
+                let entry = match place.node.file_stat(place.id, path.clone()).await {
+                    Err(why) if why.reason == Reason::NotFound => return Ok(None),
+                    entry => entry?,
+                };
+                let begin = place
+                    .node
+                    .file_read(place.id, path.clone(), 0, HASHED)
+                    .await;
+                let digest =
+                    Sha256::new_with_prefix(format!("{} {} ", entry.size, entry.modified.0));
+                Some(
+                    digest
+                        .chain_update(begin.map(|chunk| chunk.data).unwrap_or_default())
+                        .finalize(),
+                )
+            }
+        };
+        Ok(digest.map(|digest| format!("\"{:.32}\"", crate::ca::hex(&digest.into()))))
+    }
+}
+
+/// What people set of a record; what is in use changes by itself.
+fn settings(
+    state: &State,
+    noun: Noun,
+    namespace: Option<&Name>,
+    name: &str,
+) -> Option<serde_json::Value> {
+    match noun {
+        Noun::Nodes => Some(json!(state.find_node(name).ok()?.record().labels)),
+        Noun::Secrets => Some(json!(state.secret(namespace?, name)?.sealed)),
+        Noun::Webhooks => state
+            .webhook(namespace?, &name.parse().ok()?)
+            .map(|it| json!([it.url, it.events, it.labels, it.sealed])),
+        Noun::Volumes => Some(json!(crate::volumes::find(
+            state,
+            &prism_spec::NamedVolume::key(namespace?, &name.parse().ok()?, None)
+        )?)),
+        _ => state
+            .namespace(&name.parse().ok()?)
+            .map(|it| json!([it.created, it.quota, it.retention])),
+    }
+}
+
+fn failed(why: &str) -> Refusal {
+    Refusal::new(Reason::Conflict, format!("{why}; nothing was changed")).with_status(412)
+}
+
+/// Holds the conditions of a request against a tag; `Some` is a 304.
+pub(crate) fn check(ask: &Ask, tag: Option<&str>) -> Answered<Option<Response<Body>>> {
+    // A proxy that compresses makes a tag weak, or adds to it.
+    let holds = |header| {
+        ask.header(header)
+            .map(|said| tag.is_some_and(|tag| said == "*" || said.contains(tag.trim_matches('"'))))
+    };
+    if holds("if-match") == Some(false) {
+        return Err(failed(
+            "If-Match does not hold: it was changed or removed since that ETag, so read it again",
+        ));
+    }
+    match holds("if-none-match") {
+        Some(true) if ask.route.changes() => {
+            Err(failed("If-None-Match does not hold: it is there already"))
+        }
+        // Other answers have more in them than their tag stands for.
+        Some(true)
+            if matches!(ask.route.op, Op::FileGet | Op::JobFile) && !ask.query.flag("list") =>
+        {
+            let mut unchanged = answer::nothing();
+            *unchanged.status_mut() = StatusCode::NOT_MODIFIED;
+            Ok(Some(tagged(unchanged, tag)))
+        }
+        _ => Ok(None),
+    }
+}
+
+fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
+    answer
+        .headers_mut()
+        .extend(tag.and_then(|tag| Some((ETAG, HeaderValue::from_str(tag).ok()?))));
+    answer
+}
+
+/// Runs the handler of a request if its conditions hold.
+pub(crate) async fn serve(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+    let (route, has) = (ask.route, |name: &str| ask.headers.contains_key(name));
+    let is_conditional = has("if-match") || has("if-none-match");
+    if route.changes() && has("if-unmodified-since") && !has("if-match") {
+        return Err(failed(
+            "If-Unmodified-Since cannot be checked: use If-Match",
+        ));
+    }
+    if route.changes() && is_conditional && !route.has_etag() {
+        return Err(failed(
+            "this has no ETag, so its condition cannot be checked: an Idempotency-Key has it done once",
+        ));
+    }
+    let is_hidden = route.noun == Noun::Namespaces
+        && ask
+            .param("name")
+            .is_ok_and(|name| name.parse().is_ok_and(|name| !ask.sees(&name)));
+    if !route.has_etag() || is_hidden {
+        return dispatch(app, route, ask).await;
+    }
+    let (resource, app) = (Resource::of(app, &ask).await?, app.clone());
+    to_the_end(async move {
+        let _turn = app.locks.turn(resource.key()).await;
+        let mut tag = None;
+        if !route.changes() || is_conditional && !crate::idempotency::is_repeat(&app, &ask).await {
+            tag = resource.tag(&app).await?;
+            if let Some(unchanged) = check(&ask, tag.as_deref())? {
+                return Ok(unchanged);
+            }
+        }
+        // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
+        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &ask).await;
+        let answer = dispatch(&app, route, ask).await?;
+        if is_new {
+            tag = resource.tag(&app).await.unwrap_or_default();
+        }
+        Ok(tagged(answer, tag.as_deref()))
+    })
+    .await
+}

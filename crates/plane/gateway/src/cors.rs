@@ -1,0 +1,57 @@
+//! Which pages may ask the API from a browser.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::HeaderName;
+use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
+
+/// Headers of answers that a page may read.
+const EXPOSED: [&str; 9] = [
+    "accept-ranges",
+    "content-range",
+    "etag",
+    "retry-after",
+    "www-authenticate",
+    "x-attempt",
+    "x-offset",
+    "x-prism-stale",
+    "x-request-id",
+];
+
+/// An origin as browsers write it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CorsOrigin(String);
+
+impl FromStr for CorsOrigin {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_origin = |url: &url::Url| {
+            url.has_host()
+                && url[url::Position::BeforePath..].len() <= 1
+                && !text.contains(['*', '@', ','])
+        };
+        let url = url::Url::parse(text).ok().filter(is_origin);
+        url.map(|url| Self(url[..url::Position::BeforePath].to_owned()))
+            .ok_or_else(|| format!("{text:?} is no origin: expected one such as http://localhost:3000, without a path or *"))
+    }
+}
+
+pub(crate) fn allow(router: Router, origins: &[CorsOrigin]) -> Router {
+    if origins.is_empty() {
+        return router;
+    }
+    let layer = CorsLayer::new()
+        .allow_origin(AllowOrigin::list(
+            origins.iter().filter_map(|origin| origin.0.parse().ok()),
+        ))
+        .allow_methods(AllowMethods::mirror_request())
+        .allow_headers(AllowHeaders::mirror_request())
+        .allow_credentials(true)
+        .allow_private_network(true)
+        .expose_headers(EXPOSED.map(HeaderName::from_static))
+        .max_age(Duration::from_secs(600));
+    router.layer(layer)
+}

@@ -1,0 +1,133 @@
+//! Events as they happen.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::EventView;
+use prism_state::RemovedEvents;
+use prism_types::{Reason, TimeMs};
+
+use super::{RANGE_ITEMS, Wanted, read};
+use crate::accept::{EVENTS, JSON};
+use crate::app::App;
+use crate::ask::Ask;
+use crate::sse;
+use crate::stream::{self, Sink};
+
+/// About what an event takes, bytes.
+const EVENT_BYTES: usize = 512;
+/// A follower whose filter has passed over so many is told where it is: it would else go on from what is removed by then.
+const PASSED_MAX: u64 = 500;
+
+pub(crate) fn follows(ask: &Ask) -> bool {
+    ask.query
+        .given("follow")
+        .unwrap_or_else(|| ask.prefers(&[JSON, EVENTS]) == EVENTS)
+}
+
+/// What was removed, if any of it is from this number on.
+pub(crate) async fn gap(app: &App, wanted: &Wanted, from: u64) -> Option<RemovedEvents> {
+    let removed = app.control.read(|s| s.removed_events(&wanted.sight)).await;
+    removed.filter(|removed| removed.last >= from)
+}
+
+/// Stands in for the events up to `last` that are gone, whatever kinds are wanted.
+pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
+    EventView {
+        seq,
+        at,
+        kind: "events.removed".to_owned(),
+        subject: "cluster".to_owned(),
+        message: format!(
+            "events up to number {last} are not all there any more; read the state of what you wait for anew"
+        ),
+        reason: Some(Reason::Expired),
+        namespace: None,
+        audit: None,
+    }
+}
+
+/// An `EventSource` gives a named event to the listeners of that name only, and an unnamed one to `onmessage` only. Other clients hand
+/// over both, and would have each twice.
+fn is_event_source(ask: &Ask) -> bool {
+    let is = |name, value| ask.header(name).as_deref() == Some(value);
+    let is_javascript = ask.header("sec-fetch-mode").is_some()
+        || ask
+            .header("user-agent")
+            .is_none_or(|name| name.starts_with("Mozilla/"));
+    is("accept", EVENTS) && is("cache-control", "no-cache") && is_javascript
+}
+
+pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Response<Body> {
+    let names =
+        ask.query
+            .text("names")
+            .unwrap_or(if is_event_source(ask) { "both" } else { "kind" });
+    let follower = Follower {
+        app: app.clone(),
+        wanted,
+        named: names != "none",
+        unnamed: names != "kind",
+    };
+    stream::answer(app, EVENTS, move |sink| follower.send(from, sink))
+}
+
+struct Follower {
+    app: Arc<App>,
+    wanted: Wanted,
+    named: bool,
+    unnamed: bool,
+}
+
+impl Follower {
+    async fn send(self, mut from: u64, sink: Sink) {
+        let app = &self.app;
+        let mut changed = app.control.changed();
+        // With an id from the start, a client that has had no event yet goes on from the right place too.
+        let mut told = from.saturating_sub(1);
+        let mut text = [b": events follow\n", &*sse::place(&told.to_string())].concat();
+        let mut whole_from = 0;
+        loop {
+            changed.mark_unchanged();
+            let most = (sink.piece() / EVENT_BYTES).clamp(8, RANGE_ITEMS);
+            let mut events = match read(app, &self.wanted, from, most).await {
+                Ok(events) => events,
+                Err(refusal) => return sink.break_off(&refusal.rejection.message).await,
+            };
+            if let Some(removed) = gap(app, &self.wanted, from.max(whole_from)).await {
+                whole_from = removed.last + 1;
+                // Who begins at the beginning asks for what is kept.
+                events.wanted.splice(
+                    ..0,
+                    (from > 1).then(|| removed_event(from - 1, removed.last, removed.at)),
+                );
+            }
+            from = events.next;
+            for event in &events.wanted {
+                told = event.seq;
+                let names = self
+                    .named
+                    .then_some(&*event.kind)
+                    .into_iter()
+                    .chain(self.unnamed.then_some(""));
+                text.extend(names.flat_map(|name| sse::event(&told.to_string(), name, event)));
+            }
+            if from > told.saturating_add(PASSED_MAX) {
+                told = from - 1;
+                text.extend(sse::place(&told.to_string()));
+            }
+            if !text.is_empty() && sink.send(std::mem::take(&mut text).into()).await.is_err() {
+                return;
+            }
+            if events.is_full {
+                continue;
+            }
+            tokio::select! {
+                () = sink.gone() => return,
+                () = app.stop.cancelled() => return,
+                changed = changed.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! A filter by kind that no event could match is refused.
+
+use prism_api::ROUTES;
+use prism_types::{EVENT_KINDS, nearest};
+
+use crate::refuse::{Answered, Refusal};
+
+/// A kind or family as events have it; `job.*` is `job`.
+pub(crate) fn check_kind(said: &str) -> Answered<String> {
+    let kind = said.trim_end_matches(".*").to_ascii_lowercase();
+    let audits = ROUTES
+        .iter()
+        .filter(|route| route.changes())
+        .map(|route| format!("audit.{}", crate::ask::snake(route.op.name())));
+    let audits: Vec<String> = audits.collect();
+    let kinds = EVENT_KINDS
+        .iter()
+        .copied()
+        .chain(audits.iter().map(String::as_str));
+    let known = kinds.flat_map(|kind| kind.split('.').take(1).chain([kind]));
+    if known.clone().any(|known| known == kind) {
+        return Ok(kind);
+    }
+    // A sweep ends as the job that it is.
+    let near =
+        nearest(&kind.replace("sweep.", "job."), known.clone()).or_else(|| nearest(&kind, known));
+    let family = kind.split('.').next().unwrap_or_default();
+    let others: Vec<&str> = EVENT_KINDS
+        .iter()
+        .copied()
+        .filter(|kind| near.is_none() && super::within(kind, family))
+        .collect();
+    let others = if others.is_empty() {
+        String::new()
+    } else {
+        format!("; there are {}", others.join(", "))
+    };
+    let shown: String = said.chars().take(60).collect();
+    Err(
+        Refusal::invalid(format!("there are no events of kind {shown:?}{others}"))
+            .detail("field", "kind")
+            .nearest(near),
+    )
+}

@@ -1,0 +1,19 @@
+//! One lock for each key that is in use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+#[derive(Debug, Default)]
+pub(crate) struct Locks(Mutex<BTreeMap<String, Arc<Mutex<()>>>>);
+
+impl Locks {
+    pub(crate) async fn turn(&self, key: String) -> OwnedMutexGuard<()> {
+        let mut all = self.0.lock().await;
+        all.retain(|_, held| Arc::strong_count(held) > 1);
+        let one = all.entry(key).or_default().clone();
+        drop(all);
+        one.lock_owned().await
+    }
+}

@@ -1,0 +1,187 @@
+//! A job that is run again from what the API shows of it. Its `spec` is the stored form, which released programs read; so that is turned into a
+//! submission, and checked as any other is.
+
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use prism_spec::{Backoff, JobSpec, Submission, WireKind};
+use prism_state::{Sight, State, blob_key, decode_blob};
+use prism_types::{Millis, Reason, nearest};
+use serde_json::Value;
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::{answer, submit};
+
+/// A larger body is read as a submission only.
+const SPEC_MAX: usize = 1 << 20;
+const WHOLE: &str = "GET /api/v1/jobs/ID/submission has a job whole, in the form that is written";
+
+/// `GET /jobs/{id}/submission`
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let text = ask.param("id")?;
+    let spec = app
+        .control
+        .read(|s| s.find_job(text, &ask.sight()).map(|job| job.spec().clone()))
+        .await?;
+    let _turn = app.reader.lock().await;
+    answer::json(&with_files(app, (*spec).clone()).await?.to_wire())
+}
+
+async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
+    if spec
+        .sweep()
+        .and_then(|sweep| sweep.plan())
+        .is_some_and(|plan| plan.revision > 0)
+    {
+        return Err(Refusal::new(
+            Reason::WrongState,
+            "this sweep was extended, and no one submission makes it; list the points of its results in search.list",
+        ));
+    }
+    let mut files = spec.files.clone();
+    if let Some(sweep) = spec.sweep() {
+        files.extend(sweep.runners.iter().flat_map(|runner| runner.files.clone()));
+        files.extend(
+            sweep
+                .aggregate
+                .iter()
+                .flat_map(|aggregate| aggregate.files.clone()),
+        );
+    }
+    let (mut blobs, mut size) = (std::collections::BTreeMap::new(), 0);
+    for file in files {
+        let is_own = app
+            .control
+            .read(|s| s.has_blob(&spec.namespace, &file.sha256))
+            .await;
+        let stored = app
+            .control
+            .store()
+            .get(blob_key(&file.sha256).as_bytes(), None)
+            .await?;
+        let stored = stored.filter(|_| is_own).ok_or_else(|| {
+            Refusal::invalid(format!(
+                "no job in namespace {} has the content of {:?}; {WHOLE}",
+                spec.namespace, file.path
+            ))
+        })?;
+        size += stored.value.len();
+        if size > prism_spec::limits::BODY_MAX {
+            return Err(Refusal::invalid(
+                "its files are more than one request takes",
+            ));
+        }
+        blobs.insert(file.sha256, decode_blob(&stored.key, &stored.value)?.into());
+    }
+    Ok(Submission {
+        spec,
+        blobs,
+        local: Default::default(),
+    })
+}
+
+/// Reads a submission, or the `spec` of a job.
+pub(crate) async fn read(
+    app: &App,
+    sight: &Sight,
+    kind: WireKind,
+    body: Bytes,
+) -> Answered<Submission> {
+    let kept = (body.len() <= SPEC_MAX)
+        .then(|| body.clone())
+        .unwrap_or_default();
+    let json = || serde_json::from_slice::<Value>(&kept).unwrap_or_default();
+    let (refusal, sent) = match submit::read(kind, body).await {
+        Ok(read) => {
+            return refuse_milliseconds(app, sight, &read.spec, json)
+                .await
+                .map(|()| read);
+        }
+        Err(refusal) => (refusal, json()),
+    };
+    if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
+        return Err(refusal);
+    }
+    let wrong = |why: String| Refusal::invalid(format!("the spec of a job: {why}; {WHOLE}"));
+    if sent["shortened"] == true {
+        return Err(wrong("it is shortened to its first tasks".to_owned()));
+    }
+    let spec: JobSpec = serde_json::from_slice(&kept).map_err(|why| wrong(why.to_string()))?;
+    if let Some(why) = unknown_field(&sent, &serde_json::json!(spec)) {
+        return Err(wrong(why));
+    }
+    app.control
+        .read(|s| s.find_namespace(spec.namespace.as_str(), sight).map(drop))
+        .await?;
+    let again = with_files(app, spec).await?;
+    submit::read(again.wire_kind(), answer::line(&again.to_wire())).await
+}
+
+/// The stored form passes over what it does not know.
+fn unknown_field(sent: &Value, read: &Value) -> Option<String> {
+    match (sent, read) {
+        (Value::Array(sent), Value::Array(read)) => {
+            sent.iter().zip(read).find_map(|(a, b)| unknown_field(a, b))
+        }
+        (Value::Object(sent), Value::Object(read)) => {
+            sent.iter().find_map(|(name, value)| match read.get(name) {
+                Some(known) => unknown_field(value, known),
+                None if ["null", "false", "0", "[]"].contains(&&*value.to_string()) => None,
+                None => {
+                    let near = nearest(name, read.keys().map(String::as_str));
+                    Some(format!(
+                        "unknown field {name:?}{}",
+                        near.map_or(String::new(), |near| format!(", did you mean {near}"))
+                    ))
+                }
+            })
+        }
+        _ => None,
+    }
+}
+
+/// In a submission a number is seconds. One that was copied from a `spec` is known by being just a thousand times the default, or what the
+/// last job of that name had.
+async fn refuse_milliseconds(
+    app: &App,
+    sight: &Sight,
+    spec: &JobSpec,
+    sent: impl Fn() -> Value,
+) -> Answered<()> {
+    /// No shorter time is doubted.
+    const LONG: Millis = Millis(10_000_000);
+    if spec.timeout < Some(LONG) && spec.backoff.max < LONG {
+        return Ok(());
+    }
+    let sight = Sight {
+        within: Some(spec.namespace.clone()),
+        ..sight.clone()
+    };
+    let last = |s: &State| Some(s.find_job(spec.name.as_str(), &sight).ok()?.spec().clone());
+    let (last, sent) = (app.control.read(last).await, sent());
+    let known = [
+        (
+            "timeout",
+            &sent["timeout"],
+            last.as_ref().and_then(|last| last.timeout),
+        ),
+        (
+            "backoff.max",
+            &sent["backoff"]["max"],
+            Some(last.map_or(Backoff::default().max, |last| last.backoff.max)),
+        ),
+    ];
+    for (field, said, before) in known {
+        if let Some(Millis(ms)) =
+            before.filter(|before| before.0 >= LONG.0 / 1000 && *said == before.0)
+        {
+            let why = format!(
+                "{field}: {ms} is seconds here, and looks like the milliseconds of a job's spec: write \"{ms}ms\" or \"{ms}s\", or send that spec as it is"
+            );
+            return Err(Refusal::invalid(why).detail("field", field));
+        }
+    }
+    Ok(())
+}

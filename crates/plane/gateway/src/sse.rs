@@ -1,0 +1,62 @@
+//! The form of server-sent events.
+
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use futures::StreamExt;
+use prism_types::Reason;
+use serde::Serialize;
+
+use crate::answer;
+use crate::refuse::Refusal;
+
+/// An event whose data is a line of JSON, with its end. Without a name it goes to a page's `onmessage`.
+pub(crate) fn of_line(id: &str, name: &str, line: &[u8]) -> Bytes {
+    let field = |field: &str, value: &str| match value {
+        "" => String::new(),
+        _ => format!("{field}: {value}\n"),
+    };
+    let mut event = format!("{}{}data: ", field("id", id), field("event", name)).into_bytes();
+    // In JSON these are white space; here they would end the field.
+    event.extend(line.iter().filter(|byte| !b"\r\n".contains(byte)));
+    event.extend(b"\n\n");
+    event.into()
+}
+
+pub(crate) fn event(id: &str, name: &str, data: &impl Serialize) -> Bytes {
+    of_line(id, name, &answer::line(data))
+}
+
+/// Moves the place from which a client goes on, without an event.
+pub(crate) fn place(id: &str) -> Bytes {
+    format!("id: {id}\n\n").into()
+}
+
+pub(crate) fn foreign_id() -> Refusal {
+    Refusal::invalid("Last-Event-ID is not an id that this stream gave out; start again without it")
+        .detail("field", "last_event_id")
+}
+
+pub(crate) fn expired(why: &str) -> Refusal {
+    Refusal::new(
+        Reason::Expired,
+        format!("the stream cannot be gone on with: {why}; start again without Last-Event-ID"),
+    )
+}
+
+/// Has an answer say why it breaks off, in an event `broken`.
+pub(crate) fn with_last_words(answer: Response<Body>) -> Response<Body> {
+    answer.map(|body| {
+        let pieces = body.into_data_stream().flat_map(|piece| {
+            let why = piece.as_ref().err().map(|why| {
+                Ok(event(
+                    "",
+                    "broken",
+                    &serde_json::json!({"message": why.to_string()}),
+                ))
+            });
+            futures::stream::iter(why.into_iter().chain([piece]))
+        });
+        Body::from_stream(pieces)
+    })
+}

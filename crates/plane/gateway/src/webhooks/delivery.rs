@@ -1,0 +1,223 @@
+//! The leader reads the event log for each webhook, and stores how far it is after each attempt. So a message arrives at least once, and one
+//! that its receiver cannot take holds up no other.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prism_api::EventView;
+use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
+use prism_types::{Id, JobId, Millis, SandboxId};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::message;
+use crate::app::App;
+use crate::desk::{Desk, Place};
+use crate::events::{self, Wanted};
+use crate::refuse::Answered;
+
+/// Messages that are tried side by side; later ones wait in the log.
+const PENDING_MAX: usize = 100;
+/// The pause after a failure doubles from a second up to this.
+const PAUSE_MAX: Millis = Millis(300_000);
+/// The longest `Retry-After` that is kept to.
+const ASKED_MAX: Millis = Millis(3_600_000);
+/// A message is given up when its event is so old, and it has failed so often.
+const GIVE_UP: (Millis, u32) = (Millis(3 * Millis::DAY.0), 10);
+/// Commits come by the thousand; the log is not read for each.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often it is stored that events were only passed over.
+const STORE_EVERY: Duration = Duration::from_secs(60);
+
+/// Delivers whenever this server leads.
+pub(crate) async fn deliver(desk: Arc<Desk>) {
+    let mut seats = desk.ground.seats.clone();
+    loop {
+        if matches!(seats.look(), prism_control::Seat::Here(_))
+            && let Ok(Place::Here(app)) = desk.place().await
+        {
+            app.stop.run_until_cancelled(supervise(&app)).await;
+        }
+        seats.changed().await;
+    }
+}
+
+/// Keeps a task for each webhook.
+async fn supervise(app: &Arc<App>) {
+    let (mut changed, mut tasks, mut known) =
+        (app.control.changed(), JoinSet::new(), BTreeSet::new());
+    loop {
+        let all: BTreeSet<Id> = app
+            .control
+            .read(|s| s.webhooks().map(|hook| hook.id).collect())
+            .await;
+        for id in all.difference(&known) {
+            tasks.spawn(serve(app.clone(), *id));
+        }
+        known = all;
+        while tasks.try_join_next().is_some() {}
+        if changed.changed().await.is_err() {
+            return;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn serve(app: Arc<App>, id: Id) {
+    let (mut changed, mut next, mut stored) = (app.control.changed(), 0, Instant::now());
+    loop {
+        changed.mark_unchanged();
+        let Some(hook) = app
+            .control
+            .read(|s| s.webhooks().find(|hook| hook.id == id).cloned())
+            .await
+        else {
+            return;
+        };
+        let before = WebhookProgress {
+            next: next.max(hook.progress.next),
+            ..hook.progress.clone()
+        };
+        let step = async {
+            let mut progress = before.clone();
+            take_new(&app, &hook, &mut progress).await?;
+            let has_tried = attempt(&app, &hook, &mut progress).await?;
+            if has_tried
+                || progress.pending != before.pending
+                || progress != hook.progress && stored.elapsed() >= STORE_EVERY
+            {
+                app.control
+                    .propose_for(Command::AdvanceWebhook(id, progress.clone()), None, None)
+                    .await?;
+                stored = Instant::now();
+            }
+            next = progress.next;
+            Answered::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
+        };
+        match step.await.map(|due| {
+            due.map_or(STORE_EVERY, |at| {
+                Duration::from_millis(at.since(app.control.now()).0)
+            })
+        }) {
+            Ok(Duration::ZERO) => {}
+            Ok(wait) => {
+                let _or_due = timeout(wait, changed.changed()).await;
+                sleep(LOOK_EVERY).await;
+            }
+            Err(why) => {
+                tracing::warn!(webhook = %hook.name, why = why.rejection.message, "a webhook cannot go on for now");
+                sleep(50 * LOOK_EVERY).await;
+            }
+        }
+    }
+}
+
+/// Of work that is removed by now it is not known, and a message too many is the lesser harm.
+fn has_labels(state: &State, hook: &WebhookRecord, event: &EventView) -> bool {
+    let of = |id| {
+        state
+            .job(JobId(id))
+            .map(|job| &job.spec().labels)
+            .or_else(|| Some(&state.sandbox(SandboxId(id))?.spec.labels))
+    };
+    message::subject_of(event).and_then(of).is_none_or(|own| {
+        hook.labels
+            .iter()
+            .all(|(key, value)| own.get(key) == Some(value))
+    })
+}
+
+async fn take_new(app: &App, hook: &WebhookRecord, progress: &mut WebhookProgress) -> Answered<()> {
+    let wanted = Wanted::in_namespace(&hook.namespace, hook.events.clone());
+    let due = app.control.now().max(progress.quiet_until);
+    while let room @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
+        let mut read = events::read(app, &wanted, progress.next, room).await?;
+        let gap = events::gap(app, &wanted, progress.next.max(progress.gap + 1))
+            .await
+            .map(|removed| removed.last);
+        app.control
+            .read(|s| read.wanted.retain(|event| has_labels(s, hook, event)))
+            .await;
+        let new = gap
+            .into_iter()
+            .chain(read.wanted.iter().map(|event| event.seq));
+        progress.pending.extend(new.map(|seq| Delivery {
+            seq,
+            since: due,
+            failures: 0,
+            due,
+        }));
+        (progress.next, progress.gap) = (read.next, gap.unwrap_or(progress.gap));
+        if !read.is_full {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Sends one message, if one is due.
+async fn attempt(
+    app: &App,
+    hook: &WebhookRecord,
+    progress: &mut WebhookProgress,
+) -> Answered<bool> {
+    let first = progress
+        .pending
+        .iter()
+        .copied()
+        .enumerate()
+        .min_by_key(|(_, delivery)| delivery.due);
+    let Some((
+        at,
+        Delivery {
+            seq,
+            since,
+            failures,
+            ..
+        },
+    )) = first.filter(|(_, delivery)| delivery.due <= app.control.now())
+    else {
+        return Ok(false);
+    };
+    let found = events::read(
+        app,
+        &Wanted::in_namespace(&hook.namespace, Vec::new()),
+        seq,
+        1,
+    )
+    .await?
+    .wanted
+    .pop();
+    let event = found
+        .filter(|event| event.seq == seq)
+        .unwrap_or_else(|| events::removed_event(seq, seq, since));
+    let is_old = app.control.now().since(event.at) >= GIVE_UP.0;
+    let Err(failure) = message::send(app, hook, event).await else {
+        progress.pending.remove(at);
+        progress.delivered += 1;
+        progress.last_error.take_if(|_| progress.pending.is_empty());
+        return Ok(true);
+    };
+    let now = app.control.now();
+    progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
+    let pause = Millis(1000 << failures.min(20)).min(PAUSE_MAX);
+    progress.pending[at] = Delivery {
+        seq,
+        since,
+        failures: failures + 1,
+        due: now.after(pause),
+    };
+    if failure.is_final || is_old && failures >= GIVE_UP.1 {
+        progress.pending.remove(at);
+        progress.dropped += 1;
+    }
+    if let Some(asked) = failure.pause {
+        progress.quiet_until = now.after(asked.min(ASKED_MAX));
+        progress
+            .pending
+            .iter_mut()
+            .for_each(|other| other.due = other.due.max(progress.quiet_until));
+    }
+    Ok(true)
+}

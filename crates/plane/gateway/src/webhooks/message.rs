@@ -1,0 +1,121 @@
+//! One message, signed as Standard Webhooks says, so that its libraries verify it.
+
+use aws_lc_rs::hmac;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prism_api::{EventView, WebhookMessage};
+use prism_http::{Destination, Posted};
+use prism_state::{State, WebhookRecord};
+use prism_types::{JobId, Millis, Name};
+use tokio::task::spawn_blocking;
+
+use crate::app::App;
+
+const PREFIX: &str = "whsec_";
+
+pub(super) fn new_secret(app: &App) -> String {
+    let key = [(); 2].map(|()| app.control.mint().1.to_le_bytes());
+    format!("{PREFIX}{}", STANDARD.encode(key.as_flattened()))
+}
+
+pub(super) fn key_of(secret: &str) -> Option<Vec<u8>> {
+    STANDARD
+        .decode(secret.strip_prefix(PREFIX)?)
+        .ok()
+        .filter(|key| (24..=64).contains(&key.len()))
+}
+
+/// No secret of a job can have such a name.
+pub(super) fn sealed_as(name: &Name) -> String {
+    format!("of webhook {name}")
+}
+
+/// Why a message has not arrived.
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// How long the receiver wants to be left alone.
+    pub(super) pause: Option<Millis>,
+    /// Whether it wants this message never.
+    pub(super) is_final: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            pause: None,
+            is_final: false,
+        }
+    }
+}
+
+pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
+    let url = url::Url::parse(url).map_err(|e| e.to_string())?;
+    spawn_blocking(move || Destination::find(url, allow_private))
+        .await
+        .map_err(|e| e.to_string())?
+}
+
+/// The id of the job or sandbox that an event is about.
+pub(super) fn subject_of(event: &EventView) -> Option<prism_types::Id> {
+    event.subject.split('.').next()?.parse().ok()
+}
+
+pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> Result<(), Failure> {
+    let key = app
+        .control
+        .unseal(&hook.namespace, &sealed_as(&hook.name), &hook.sealed)
+        .await?;
+    let job = |s: &State| {
+        Some(crate::jobs::view(
+            s,
+            s.job(JobId(subject_of(&event)?))?,
+            false,
+        ))
+    };
+    let job = app.control.read(job).await;
+    // With its time, since a restore gives numbers out again.
+    let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
+    // Chat services show it, and read markup in it; so it has nothing that a task has printed.
+    let text = format!(
+        "{}: {}",
+        job.as_ref().map_or(&event.subject, |job| &job.name),
+        event.kind
+    );
+    let body =
+        serde_json::to_vec(&WebhookMessage { event, job, text }).map_err(|e| e.to_string())?;
+    let time = (crate::desk::now().0 / 1000).to_string();
+    let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
+    let signature = STANDARD.encode(hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, &key),
+        &signed,
+    ));
+    let headers = [
+        ("content-type", "application/json".to_owned()),
+        ("webhook-id", id),
+        ("webhook-timestamp", time),
+        ("webhook-signature", format!("v1,{signature}")),
+    ];
+    let to = destination(&hook.url, hook.allow_private).await?;
+    // Not one of the runtime's threads, for which a server that stops would wait.
+    let (tell, posted) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new()
+        .spawn(move || tell.send(to.post(&headers, &body)))
+        .map_err(|e| e.to_string())?;
+    let Posted {
+        status,
+        retry_after,
+    } = posted.await.map_err(|e| e.to_string())??;
+    let why = match status {
+        200..300 => return Ok(()),
+        300..400 => format!("it answers {status}, and redirects are not followed"),
+        _ => format!("it answers {status}"),
+    };
+    let pause =
+        retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));
+    Err(Failure {
+        why,
+        pause: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
+        is_final: status == 410,
+    })
+}

@@ -1,0 +1,261 @@
+//! `/webhooks`: URLs that are told of a namespace's events.
+
+mod delivery;
+mod message;
+
+use axum::body::Body;
+use axum::http::Response;
+pub(crate) use delivery::deliver;
+use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
+use prism_state::{Command, WebhookRecord};
+use prism_types::{Id, Name, Noun, Reason, Verb};
+
+use crate::app::App;
+use crate::ask::Ask;
+use crate::refuse::{Answered, Refusal};
+use crate::{answer, events, list};
+
+const USUAL_EVENTS: [&str; 5] = [
+    "job.completed",
+    "job.partially_completed",
+    "job.failed",
+    "job.cancelled",
+    "sandbox.failed",
+];
+/// Those that happen in a namespace.
+const FAMILIES: [&str; 6] = ["job", "task", "sweep", "sandbox", "secret", "namespace"];
+const ONLY_IN_ANSWERS: &[&str] = &[
+    "name",
+    "namespace",
+    "owner",
+    "updated",
+    "delivered",
+    "pending",
+    "dropped",
+    "last_error",
+];
+/// The record is written again with each message.
+const BODY_MAX: usize = 8 << 10;
+
+fn view(hook: &WebhookRecord) -> WebhookView {
+    let WebhookRecord {
+        name,
+        namespace,
+        url,
+        events,
+        labels,
+        owner,
+        updated,
+        progress,
+        ..
+    } = hook.clone();
+    WebhookView {
+        name,
+        namespace,
+        url,
+        events,
+        labels,
+        owner,
+        updated,
+        secret: None,
+        delivered: progress.delivered,
+        pending: progress.pending.len() as u64,
+        dropped: progress.dropped,
+        last_error: progress.last_error,
+    }
+}
+
+fn wrong(field: &str, why: impl std::fmt::Display) -> Refusal {
+    Refusal::invalid(format!("{field}: {why}")).detail("field", field)
+}
+
+async fn named(app: &App, ask: &Ask) -> Answered<(Name, Name)> {
+    Ok((
+        app.namespace(ask).await?,
+        ask.param("name")?
+            .parse()
+            .map_err(|why| wrong("name", why))?,
+    ))
+}
+
+async fn find(app: &App, ask: &Ask) -> Answered<WebhookRecord> {
+    let (namespace, name) = named(app, ask).await?;
+    let found = app
+        .control
+        .read(|s| s.webhook(&namespace, &name).cloned())
+        .await;
+    found.ok_or_else(|| {
+        Refusal::not_found(format!(
+            "there is no webhook {name} in namespace {namespace}"
+        ))
+    })
+}
+
+pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let filter = list::Filter::of(ask)?;
+    let mut all: Vec<_> = app
+        .control
+        .read(|s| {
+            s.webhooks()
+                .filter(|hook| filter.takes(&hook.labels, &hook.namespace))
+                .map(view)
+                .collect()
+        })
+        .await;
+    let key = |hook: &WebhookView| format!("{}.{}", hook.namespace, hook.name);
+    all.sort_by_key(key);
+    answer::json(&list::slice(ask, all, "w", key)?)
+}
+
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    answer::json(&view(&find(app, ask).await?))
+}
+
+fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
+    let said = said.unwrap_or_else(|| USUAL_EVENTS.map(str::to_owned).into());
+    let kinds: Vec<_> = said
+        .iter()
+        .map(|kind| events::check_kind(kind).map_err(|why| why.detail("field", "events")))
+        .collect::<Answered<_>>()?;
+    match !kinds.is_empty()
+        && kinds
+            .iter()
+            .all(|kind| FAMILIES.contains(&kind.split('.').next().unwrap_or_default()))
+    {
+        true => Ok(kinds),
+        false => Err(wrong(
+            "events",
+            format!(
+                "expected some of those that happen in a namespace: {}",
+                FAMILIES.join(", ")
+            ),
+        )),
+    }
+}
+
+/// Checks that whoever asks may have the server call there; answers whether at private addresses too.
+async fn admit(app: &App, ask: &Ask, url: &str) -> Answered<bool> {
+    let reads = |by: &&crate::auth::Caller| {
+        [Noun::Events, Noun::Jobs]
+            .iter()
+            .all(|noun| by.scope.allows(*noun, Verb::Read))
+    };
+    let caller = ask.caller.as_ref().filter(reads);
+    let caller = caller.ok_or_else(|| {
+        Refusal::new(
+            Reason::Forbidden,
+            "a webhook tells of events and jobs, which this token may not read",
+        )
+    })?;
+    if !url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
+        return Err(wrong(
+            "url",
+            "expected one that begins with https:// or http://",
+        ));
+    }
+    let allow_private = caller.role >= Role::Operator && caller.scope.is_everywhere()
+        || app.control.read(|s| ask.may_run_plain(s)).await;
+    if !allow_private && let Err(why) = message::destination(url, false).await {
+        let why = format!(
+            "url: {why}; that takes an operator's token for all namespaces, or one made with --allow-plain"
+        );
+        return Err(Refusal::new(Reason::Forbidden, why).detail("field", "url"));
+    }
+    Ok(allow_private)
+}
+
+pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    if ask.body.len() > BODY_MAX {
+        return Err(Refusal::invalid(format!(
+            "a webhook has at most {BODY_MAX} bytes"
+        )));
+    }
+    let ((namespace, name), body) = (
+        named(app, ask).await?,
+        ask.json_without::<WebhookBody>(ONLY_IN_ANSWERS)?,
+    );
+    if let Some(said) = ask.json::<serde_json::Value>()?["namespace"].as_str()
+        && said != namespace.as_str()
+        && ask.query.text("namespace").is_none()
+    {
+        return Err(wrong(
+            "namespace",
+            "say it in the query, as ?namespace=NAME",
+        ));
+    }
+    let (events, allow_private) = (kinds(body.events)?, admit(app, ask, &body.url).await?);
+    let set = async {
+        let old = find(app, ask).await.ok();
+        let made = (old.is_none() && body.secret.is_none()).then(|| message::new_secret(app));
+        let sealed = match body.secret.as_ref().or(made.as_ref()) {
+            Some(secret) => {
+                let key = message::key_of(secret).ok_or_else(|| wrong("secret", "expected whsec_ and 24 to 64 bytes in base 64; one is made if it is left out"))?;
+                app.control
+                    .seal(&namespace, &message::sealed_as(&name), &key)
+                    .await?
+            }
+            None => old.map(|old| old.sealed).unwrap_or_default(),
+        };
+        let (ms, entropy) = app.control.mint();
+        let record = WebhookRecord {
+            namespace,
+            name,
+            id: Id::new(ms, entropy),
+            url: body.url,
+            events,
+            labels: body.labels.unwrap_or_default(),
+            sealed,
+            allow_private,
+            owner: ask
+                .caller
+                .as_ref()
+                .map(|by| by.name.clone())
+                .unwrap_or_default(),
+            updated: app.control.now(),
+            progress: Default::default(),
+        };
+        let sealed = record.sealed.clone();
+        app.propose(ask, Command::SetWebhook(Box::new(record)))
+            .await?;
+        let stored = find(app, ask).await?;
+        Ok(answer::line(&WebhookView {
+            secret: made.filter(|_| stored.sealed == sealed),
+            ..view(&stored)
+        }))
+    };
+    Ok(answer::of(
+        "application/json",
+        app.replays.once(ask.key.as_ref(), set).await?,
+    ))
+}
+
+pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, ask).await?;
+    app.propose(ask, Command::RemoveWebhook(namespace, name))
+        .await?;
+    Ok(answer::nothing())
+}
+
+pub(crate) async fn test(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let hook = find(app, ask).await?;
+    // Each holds a thread.
+    let _turn = app.locks.turn(format!("test {}", hook.id)).await;
+    let event = EventView {
+        seq: 0,
+        at: app.control.now(),
+        kind: "webhook.test".to_owned(),
+        subject: hook.name.to_string(),
+        message: "a test".to_owned(),
+        reason: None,
+        namespace: Some(hook.namespace.clone()),
+        audit: None,
+    };
+    let error = message::send(app, &hook, event)
+        .await
+        .err()
+        .map(|failure| failure.why);
+    answer::json(&WebhookTested {
+        delivered: error.is_none(),
+        error,
+    })
+}

@@ -1,0 +1,160 @@
+//! `webhook`: URLs that are told of a namespace's events.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use prism_api::{Op, WebhookBody, WebhookTested, WebhookView};
+use prism_client::Ask;
+use serde_json::Value;
+
+use crate::exit::{Done, Exit, Failure};
+use crate::listing;
+use crate::output::{Column, Format, Out, Table};
+use crate::server::{Server, typed, typed_all};
+
+/// What to do with webhooks.
+#[derive(Subcommand, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl webhook set ci https://ci.example/prism > secret
+  prismctl webhook set alerts https://chat.example/hook --event job.failed
+  prismctl webhook test ci")]
+pub enum WebhookCommand {
+    /// Make or replace one; prints the secret of a new one
+    Set {
+        /// Its name
+        name: String,
+        /// Where messages are posted to
+        url: String,
+        /// Kinds or families of events [default: the ends of jobs and sweeps, and sandbox.failed]
+        #[arg(long = "event", value_name = "KIND", value_delimiter = ',')]
+        events: Option<Vec<String>>,
+        /// Only of work with this label
+        #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+        labels: Vec<(String, String)>,
+        /// Sign with the secret in this file: whsec_ and 24 to 64 bytes in base 64
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
+    },
+    /// List them, and how their messages fare
+    Ls,
+    /// Send one a message now
+    Test {
+        /// Its name
+        name: String,
+    },
+    /// Remove one, with what it was yet to be told
+    Rm {
+        /// Its name
+        name: String,
+    },
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+fn secret(path: PathBuf) -> Result<String, Failure> {
+    let read = std::fs::File::open(&path).and_then(|file| crate::spec_file::at_most(file, 4096));
+    let bytes = read.map_err(|e| Failure::file(format!("{}: {e}", path.display())))?;
+    Ok(String::from_utf8_lossy(&bytes)
+        .trim_start_matches('\u{feff}')
+        .split_whitespace()
+        .collect())
+}
+
+/// Does it.
+///
+/// # Errors
+/// What the server says, or when the output cannot be written.
+pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
+    match command {
+        WebhookCommand::Set {
+            name,
+            url,
+            events,
+            labels,
+            secret_file,
+        } => {
+            let body = WebhookBody {
+                url,
+                events,
+                labels: Some(labels.into_iter().collect()),
+                secret: secret_file.map(secret).transpose()?,
+            };
+            let answer = server
+                .ask(Ask::new(Op::WebhookPut).at(&name).json(&body))
+                .await?;
+            let view: WebhookView = typed(&answer)?;
+            out.note(&format!(
+                "webhook {name} is told of {}",
+                view.events.join(", ")
+            ));
+            match (out.format, view.secret) {
+                (Format::Table, Some(secret)) => {
+                    out.note("its messages are signed with this secret, which is not shown again");
+                    out.print(&format!("{secret}\n"))?;
+                }
+                (Format::Table, None) if body.secret.is_none() => {
+                    out.note("its secret stays as it was")
+                }
+                (Format::Table, None) => {}
+                _ => out.doc(&answer, Table::fields)?,
+            }
+        }
+        WebhookCommand::Ls => {
+            let list = listing::pages(server, &Ask::new(Op::WebhookList), u32::MAX).await?;
+            out.print(&listing::rendered(out, &list, table)?)?;
+        }
+        WebhookCommand::Test { name } => {
+            let ask = Ask::new(Op::WebhookTest)
+                .at(name)
+                .patient(std::time::Duration::from_secs(30));
+            let answer = server.ask(ask).await?;
+            let WebhookTested { delivered, error } = typed(&answer)?;
+            out.doc(&answer, || {
+                let mut fields = Table::fields();
+                fields.row([
+                    "delivered",
+                    &error
+                        .as_ref()
+                        .map_or("yes".to_owned(), |why| format!("no: {why}")),
+                ]);
+                fields
+            })?;
+            return Ok(if delivered { Exit::Ok } else { Exit::Failure });
+        }
+        WebhookCommand::Rm { name } => {
+            server.ask(Ask::new(Op::WebhookRemove).at(&name)).await?;
+            out.note(&format!("webhook {name} is removed"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn table(items: &[Value]) -> Result<Table, Failure> {
+    let mut table = Table::new([
+        ("name", Column::Whole),
+        ("namespace", Column::Cut),
+        ("owner", Column::Cut),
+        ("url", Column::Cut),
+        ("delivered", Column::Whole),
+        ("pending", Column::Whole),
+        ("dropped", Column::Whole),
+        ("error", Column::Cut),
+    ]);
+    for it in typed_all::<WebhookView>(items)? {
+        table.row([
+            it.name.to_string(),
+            it.namespace.to_string(),
+            it.owner,
+            it.url,
+            it.delivered.to_string(),
+            it.pending.to_string(),
+            it.dropped.to_string(),
+            it.last_error.unwrap_or_default(),
+        ]);
+    }
+    Ok(table)
+}

@@ -1,0 +1,112 @@
+//! What is sent is what is stored, or it is refused with a status that says why.
+
+use super::bash;
+
+#[test]
+fn wrappings_are_undone_or_refused() {
+    bash(
+        r#"box; seq 50000 > sent; file='sandboxes/box/files?path=a'
+gzip < sent | answers 200 $file -T - -H 'content-encoding: gzip'
+answers 415 $file -X PUT -F file=@sent
+answers 415 $file -T sent -H 'content-encoding: br'
+answers 400 $file -T sent -C 10
+gzip < sent | head -c 999 | answers 400 $file -T - -H 'content-encoding: gzip'
+head -c 99M /dev/zero | gzip -1 | answers 413 $file -T - -H 'content-encoding: gzip'
+ask $file | cmp - sent
+answers 415 jobs -d 'job=a&command=true'
+for charset in iso-8859-1 utf-16 utf-16be; do
+    echo '{"job": "a", "command": "true", "task": "café"}' | iconv -f utf-8 -t $charset | answers 201 jobs --data-binary @- -H "content-type: text/plain; charset=$charset"
+    same "$(jq -r .task answer)" café
+done"#,
+    );
+}
+
+#[test]
+fn slow_uploads_arrive_and_hold_up_nobody() {
+    bash(
+        r#"box; head -c 17M /dev/urandom > large
+ask 'sandboxes/box/files?path=thin' -f -T large --limit-rate 260k & thin=$!
+(head -c 1M large; touch begun; soon test -e done) | ask 'sandboxes/box/files?path=live' -f -T - & live=$!
+soon test -e begun
+echo '{"job": "a", "command": "true"}' | answers 201 jobs -X POST -T -
+answers 200 'sandboxes/box/files?path=quick' -T large
+touch done; wait $live; wait $thin; ask 'sandboxes/box/files?path=thin' | cmp - large"#,
+    );
+}
+
+#[test]
+fn who_is_refused_while_sending_gets_the_status() {
+    bash(
+        r#"same "$(node --input-type=module -e 'for (let i = 0; i < 8; i++) for (const token of ["old", process.env.token]) {
+    const answer = await fetch(process.env.api + "/jobs", {method: "POST", headers: {authorization: "Bearer " + token}, body: Buffer.alloc(26 << 20)});
+    console.log(answer.status + "," + answer.headers.has("www-authenticate"), (await answer.json()).outcome);
+}' | sort | uniq -c | xargs)" "8 401,true not_applied 8 413,false not_applied"
+fails 'Error 401' python3 -c "import urllib.request; urllib.request.urlopen('$api/jobs', bytes(20 << 20))""#,
+    );
+}
+
+#[test]
+fn a_job_is_run_again_from_what_is_shown_of_it() {
+    bash(
+        r#"job it 'cat note' '"timeout": "5m", "retries": 2, "files": [{"path": "note", "content": "kept"}],'
+ask jobs/it | jq .spec > spec; ask jobs/it/submission > submission
+for again in spec submission; do
+    answers 201 jobs -d @$again; over it; ask jobs/it | jq .spec | diff - spec; same "$(ask jobs/it/logs)" kept
+done
+jq '{job: .name, command: "true", timeout}' spec | answers 400 jobs -d @-; grep 300000ms answer
+jq '.retrys = 3' spec | answers 400 jobs -d @-; jq '.retries = 999' spec | answers 400 jobs -d @-
+prismctl namespace create other; jq '.namespace = "other"' spec | answers 400 jobs -d @-
+job long true "\"map\": {\"lines\": [$(seq -s, 101)]},"
+ask jobs/long | jq .spec | answers 400 jobs -d @-; grep shortened answer
+ask jobs/long/submission | answers 201 jobs -d @-; same "$(jq .counts.total answer)" 101"#,
+    );
+}
+
+#[test]
+fn of_two_changes_at_once_neither_is_lost() {
+    bash(
+        r#"prismctl namespace create team
+for n in $(seq 8); do
+    prismctl namespace set team --cpu $n & prismctl namespace set team --instances $n; wait $!
+    same "$(ask namespaces/team | jq -j '.quota | .cpu, .instances')" $n$n
+done
+answers 200 namespaces/team; tag=$(header etag)
+jq .retention answer | answers 200 namespaces/team/retention -d @- -H "if-match: $tag"
+answers 412 namespaces/team -X PUT -d '{}' -H "if-match: $tag"
+box; file='sandboxes/box/files?path=lock'
+same "$( (for n in $(seq 8); do ask $file -X PUT -d $n -H 'if-none-match: *' -o /dev/null -w '%{http_code}\n' & done; wait) | grep -c 200)" 1
+answers 200 $file; tag=$(header etag); answers 304 $file -H "if-none-match: $tag"
+for _ in 1 2; do answers 200 $file -X PUT -d 9 -H "if-match: $tag" -H 'idempotency-key: k'; done
+answers 412 $file -X DELETE -H "if-match: $tag"; answers 412 sandboxes/box -X DELETE -H 'if-match: "x"'"#,
+    );
+}
+
+#[test]
+fn the_order_of_fields_does_not_make_another_request() {
+    bash(
+        r#"box; id() { ask "$2" -f -H "idempotency-key: $1" -d "$3" | jq -e .id; }
+first=$(id a jobs '{"job":"a","command":"true","env":{"A":1,"B":2}}')
+same "$(id a jobs '{"env": {"B": 2, "A": 1}, "command": "true", "job": "a"}')" $first
+first=$(id b 'sandboxes/box/exec?stream=0&namespace=default' '{"argv":["true"],"cwd":"/"}')
+same "$(id b 'sandboxes/box/exec?namespace=default&stream=False' '{"cwd":"/","argv":["true"]}')" $first
+answers 422 sandboxes/box/exec -H 'idempotency-key: b' -d '{"argv":["false"]}'"#,
+    );
+}
+
+#[test]
+fn a_number_stands_for_its_text_as_in_a_job() {
+    bash(
+        r#"box; answers 200 sandboxes/box/timeout -d '{"timeout": 600}'
+same "$(ask 'sandboxes/box/exec?stream=true' -d '{"argv": ["printenv", "N"], "timeout": 300, "env": {"N": 3.10}}' | jq -j '.text // ""')" 3.10"#,
+    );
+}
+
+#[test]
+fn a_sandbox_on_a_full_node_says_what_it_waits_for() {
+    bash(
+        r#"all="\"resources\": {\"cpu\": $(ask nodes | jq 'first(.. | .capacity?.cpu // empty)')}"
+answers 201 sandboxes -d "{\"name\": \"a\", $all}"; answers 201 sandboxes -d "{\"name\": \"b\", $all}"
+jq -e '.status == "PENDING" and .reason == "no_placement" and (.message | test("cpu"))' answer
+ask 'sandboxes/b?wait=5m' > later & answers 200 sandboxes/a -X DELETE; wait $!; grep RUNNING later"#,
+    );
+}

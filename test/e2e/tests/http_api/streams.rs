@@ -1,0 +1,126 @@
+//! What is followed is true to its end, also behind nginx.
+
+use super::bash;
+
+#[test]
+fn a_task_that_ends_again_is_told_again() {
+    bash(
+        r#"job it '[ $PRISM_TASK_INDEX = 1 ] && sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]' '"array": 2,'
+ask 'jobs/it/results?follow=true' > lines & lines=$!
+soon grep FAILED lines; answers 200 'jobs/it/retry?tasks=0' -X POST; soon grep COMPLETED lines
+answers 200 jobs/it/cancel -X POST; wait $lines
+same "$(jq -sc '.[1:]' lines)" "$(ask jobs/it/results -H 'accept: application/json' | jq -c .)""#,
+    );
+}
+
+#[test]
+fn behind_nginx_lines_come_at_once_and_a_break_is_an_error() {
+    bash(
+        r#"proxy; job it 'echo begun; [ $PRISM_TASK_INDEX = 1 ] || sleep 600' '"array": 2,'
+for signal in TERM KILL; do
+    soon answers 200 jobs/it/logs
+    ask 'jobs/it/results?follow=true' > results.$signal & results=$!
+    ask 'jobs/it/logs?follow=true' > log.$signal & log=$!
+    soon grep COMPLETED results.$signal; soon grep begun log.$signal
+    restart $signal; ends 18 wait $results; ends 18 wait $log
+done
+short=$(prismctl token create short --role viewer)
+token=$short ask 'jobs/it/results?follow=true&format=sse' > events & events=$!
+soon grep COMPLETED events; answers 204 "tokens/$(cut -d_ -f2 <<< $short)" -X DELETE
+ends 18 wait $events; grep -x 'event: broken' events"#,
+    );
+}
+
+#[test]
+fn a_day_behind_nginx_misses_nothing() {
+    bash(
+        r#"# A night of silence that is twice nginx's limit; then a busy day, with a restart and a crash.
+proxy 'proxy_read_timeout 25s;'; box
+follow() { $tools/bin/python $here/follow.py "$@"; }
+job night 'echo dusk; sleep 52; echo dawn'
+job day 'for i in 1 2 3; do echo é$i; [ $PRISM_TASK_INDEX = 0 ] && sleep 5; done; sleep 0.3' '"array": 40, "concurrency": 2, "after": "night",'
+follow 'events?subject=day&since=0' job.completed > events & day=$!
+follow 'jobs/day/results?follow=true' end > results & day+=" $!"
+follow 'jobs/day/logs?follow=true' end > log & day+=" $!"
+PRISM_TOKEN=$token prismctl --api ${api%/api/v1} job logs -f day > own & day+=" $!"
+ask 'jobs/night/results?follow=true' > lines & night=$!
+ask 'jobs/night/results?follow=true&state=failed' --compressed > none & night+=" $!"
+ask 'jobs/night/logs?follow=true' --compressed > raw & night+=" $!"
+ask 'sandboxes/box/exec?stream=true' -d '{"argv": ["sleep", 45]}' > exec & night+=" $!"
+same "$(over night)" COMPLETED; for one in $night; do wait $one; done
+same "$(jq -r .status lines) $(jq -s '.[-1].exit.code' exec) $(echo $(< raw)) $(wc -c < none)" "COMPLETED 0 dusk dawn 0"
+ends 1 grep break events results log
+soon grep é1 log; restart TERM; soon grep é2 log; restart KILL
+for one in $day; do wait $one; done
+same "$(sed -n 's/^message //p' results | jq .index | sort -n)" "$(seq 0 39)"
+same "$(tac log | sed -n '/^attempt/q; s/^message //p' | tac | jq -j .text)" "$(ask jobs/day/logs)"; same "$(tail -n 3 own)" "$(ask jobs/day/logs)"
+same "$(cut -sd' ' -f2- events | jq .seq)" "$(ask 'events?subject=day' | jq '.items[].seq')""#,
+    );
+}
+
+#[test]
+fn results_go_on_from_any_event_and_each_comes_once() {
+    bash(
+        r#"job it 'sleep 0.0$((PRISM_TASK_INDEX * 7 % 10))' '"array": 600, "concurrency": 12,'
+$tools/bin/python $here/follow.py 'jobs/it/results?follow=true' end 7 > results
+same "$(sed -n 's/^message //p' results | jq .index | sort -n)" "$(seq 0 599)"
+same "$(ask 'jobs/it/results?from=598' | jq .index)" "$(seq 598 599)"
+ask 'jobs/it/results?format=sse' | sed -n 's/^id: //p' > ids; first=$(jq -r .id answer)
+answers 204 'jobs/it/results?format=sse&follow=true' -H "last-event-id: $(tail -n 1 ids)"
+job it true
+same "$(ask "jobs/it/results?format=sse&last_event_id=$(sed -n 599p ids)" | data | jq -sc 'map(.index // .status)')" '[599,"COMPLETED"]'
+answers 200 jobs/$first -X DELETE; answers 410 "jobs/it/results?format=sse&last_event_id=$(head -n 1 ids)""#,
+    );
+}
+
+#[test]
+fn a_followed_log_goes_through_the_attempts_of_its_task() {
+    bash(
+        r#"job it 'printf "$PRISM_TASK_ATTEMPT\303"; sleep 1; printf "\251"; [ $PRISM_TASK_ATTEMPT = 2 ]' '"retries": 1,'
+ask "jobs/it/logs?follow=true&format=sse&last_event_id=$(jq -r .id answer).1.0" > log
+same "$(data log | jq -j '.text // .status // " "')" "1é 2éCOMPLETED""#,
+    );
+}
+
+#[test]
+fn who_goes_on_from_a_removed_event_is_told() {
+    bash(
+        r#"job it true; over it; last=$(ask 'events?order=desc&limit=1' | jq '.items[0].seq')
+answers 201 jobs -d '{"job": "waits", "command": "true", "resources": {"cpu": 4000}}'
+for _ in $(seq 5600); do printf 'url = %s\n' $api/jobs/waits/{pause,resume}; done | curl -sS -H "authorization: Bearer $token" -X POST -K - > /dev/null
+ask 'events?follow=true&kind=job.completed' -H "last-event-id: $last" > events &
+soon grep -x 'event: events.removed' events; ask "events?since=$last" | jq -e .removed.count
+same "$(ask 'events?order=desc&kind=token.created&limit=1' | jq '.items[0].seq')" "$(ask 'events?kind=token.created' | jq '.items[-1].seq')"
+answers 400 'events?follow=true&since=99999999'"#,
+    );
+}
+
+#[test]
+fn a_reader_may_pause_for_longer_than_a_minute() {
+    bash(
+        r#"job it 'seq 2000000'; over it
+same "$(ask jobs/it/logs | (sleep 65; cksum))" "$(seq 2000000 | cksum)""#,
+    );
+}
+
+#[test]
+fn the_type_with_most_weight_is_given_unless_a_parameter_says_otherwise() {
+    bash(
+        r#"box; answers 201 sweeps -d "{\"sweep\": \"it\", \"command\": \"true\", \"space\": {\"x\": [1]}, $small}"
+same "$(ask 'sweeps/it?wait=5m' | jq -r .status)" COMPLETED
+gives() { answers 200 "${@:3}" -m 60 -H "accept: $2"; same "$(header content-type)" "application/$1"; }
+gives json 'application/json,text/event-stream;q=0.9' events
+gives json text/csv 'sweeps/it/results?format=json'
+gives json 'application/x-ndjson, application/json' sandboxes/box/exec -d '{"argv": ["true"]}'
+gives x-ndjson 'application/json, text/plain, */*' jobs/it/results"#,
+    );
+}
+
+#[test]
+fn prismctl_keeps_to_retry_after() {
+    bash(
+        r#"proxy 'add_header Retry-After 20 always; access_log asked; return 429; } location /health { return 200;'
+PRISM_TOKEN=$token fails 429 prismctl --api ${api%/api/v1} --timeout 30s job ls
+same "$(grep -c /jobs ~/asked)" 2"#,
+    );
+}

@@ -443,6 +443,7 @@ fn programs(session: &Session<'_>) -> Result<Outcome> {
 
 fn clients(session: &Session<'_>) -> Result<Outcome> {
     match std::path::Path::new("/opt/prism-test/clients").exists() {
+        _ if !is_root() => Ok(Outcome::Skipped("not root".to_owned())),
         true => session.tests(&of(session, Kind::Clients)?, As::Caller),
         false => Ok(Outcome::Skipped(
             "no clients; sudo scripts/setup-test-host installs them".to_owned(),

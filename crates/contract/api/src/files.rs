@@ -35,6 +35,8 @@ wire! {
         pub size: u64,
         /// Permission bits.
         pub mode: u32,
+        /// The same as `PUT` takes them.
+        pub mode_octal: Option<String>,
         /// Last change of its content.
         pub modified: TimeMs,
         /// Where a symbolic link points.

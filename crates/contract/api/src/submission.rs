@@ -18,7 +18,8 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
     defs.entry("SubmittedFile".to_owned()).or_insert_with(file);
     defs.entry("SubmittedProgram".to_owned())
         .or_insert_with(program);
-    let arguments = json!({"type": "array", "items": scalar("a text or number"), "minItems": 1, "maxItems": ARGS_MAX});
+    let arguments =
+        json!({"type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": ARGS_MAX});
     named(
         "Command",
         json!({"oneOf": [arguments, {"type": "string"}], "description": "program and arguments; a text is run by /bin/sh -c"}),
@@ -270,10 +271,11 @@ fn search() -> Value {
     )
 }
 
+/// Not as `oneOf`, of which generated clients drop lists, and send 16 as 16.0.
 fn dimension() -> Value {
     json!({
         "description": "a value, a list of values, or one of choice, range, log_range, uniform and log_uniform",
-        "oneOf": [{"type": "string"}, {"type": "number"}, {"type": "boolean"}, {"type": "null"}, {"type": "array", "items": {}}, object("", &[], json!({
+        "if": {"type": "object"}, "then": object("a range or a choice", &[], json!({
             "choice": {"type": "array", "items": {}, "minItems": 1, "maxItems": CHOICES_MAX},
             "range": {"type": "array", "minItems": 2, "maxItems": 3, "items": {"type": "integer"}},
             "log_range": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "integer"}},
@@ -283,7 +285,7 @@ fn dimension() -> Value {
             "step": {"type": "number", "description": "distance between the values of uniform"},
             "when": {"type": "object", "description": "values of earlier parameters with which it is searched"},
             "else": {"description": "its value in other points"},
-        }))],
+        })),
     })
 }
 
@@ -316,7 +318,7 @@ fn sweep(defs: &mut Definitions) -> Value {
         "early_stop": object("when to give a beam up", &[], json!({
             "halving": halving, "hyperband": halving, "after": duration("time of each beam; what it has reached by then counts"),
         })),
-        "aggregate": {"oneOf": [aggregate, {"type": "string"}, {"type": "array", "items": {}}], "description": "runs over results.json"},
+        "aggregate": {"oneOf": [aggregate, {"type": "string"}, {"type": "array", "items": {"type": "string"}}], "description": "runs over results.json"},
     });
     if let Value::Object(more) = more {
         fields.extend(more);

@@ -31,7 +31,7 @@ wire! {
         pub events: Vec<String>,
         /// Only events of work that has all of these.
         pub labels: Labels,
-        /// Only in the answer to the request that made it.
+        /// Only in the answer to `PUT`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub secret: Option<String>,
         /// Name of the token that set it last.

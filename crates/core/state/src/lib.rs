@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod as_of;
 mod audit;
 mod backoff;
 mod block;

@@ -33,6 +33,7 @@ pub(crate) struct Common {
     pub(crate) config: GatewayConfig,
     pub(crate) metrics: Metrics,
     pub(crate) replays: Replays,
+    pub(crate) removed_jobs: crate::webhooks::RemovedJobs,
     pub(crate) openapi: Bytes,
     /// Room for large request bodies, and for small ones.
     pub(crate) bodies: Room,
@@ -106,6 +107,7 @@ impl Common {
             incoming: backups::Incoming::default(),
             metrics: Metrics::default(),
             replays: Replays::default(),
+            removed_jobs: Default::default(),
             config,
             address,
         }

@@ -19,6 +19,8 @@ use crate::{answer, files};
 
 /// So much of a file goes into its tag: two writes may have the same time and size.
 const HASHED: usize = 64 << 10;
+/// As the kernel.
+const LINKS_MAX: usize = 40;
 
 /// What has a tag.
 enum Resource {
@@ -75,10 +77,23 @@ impl Resource {
                 found.map(|found| Sha256::digest(found.to_string()))
             }
             Self::File(place, path) => {
-                let entry = match place.node.file_stat(place.id, path.clone()).await {
+                let mut entry = match place.node.file_stat(place.id, path.clone()).await {
                     Err(why) if why.reason == Reason::NotFound => return Ok(None),
                     entry => entry?,
                 };
+                // Size and time are those of what is read.
+                let mut at = std::path::PathBuf::from(path);
+                for _ in 0..LINKS_MAX {
+                    let Some(target) = entry.target.take() else {
+                        break;
+                    };
+                    at = at.with_file_name(target);
+                    entry = place
+                        .node
+                        .file_stat(place.id, at.to_string_lossy().into_owned())
+                        .await
+                        .unwrap_or(entry);
+                }
                 let begin = place
                     .node
                     .file_read(place.id, path.clone(), 0, HASHED)

@@ -388,14 +388,18 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+    answer::json(&look(app, ask, ask.query.duration("wait")).await?)
+}
+
+/// The exec of a request, after its end or so long.
+pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answered<ExecView> {
     let place = place(app, ask, true).await?;
-    let wait = ask.query.duration("wait");
     let exec = ask.param("exec")?.to_owned();
     let mut info = place.node.exec_info(place.id, exec, wait).await?;
     if let Some(report) = &mut info.report {
         say_why_cut(app, place.id, report).await;
     }
-    answer::json(&output::exec(info))
+    Ok(output::exec(info))
 }
 
 pub(crate) async fn input(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {

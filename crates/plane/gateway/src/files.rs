@@ -79,7 +79,7 @@ pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         .is_some_and(|end| end.iter().all(|byte| *byte == 0));
     if !is_empty && ask.body.get(257..262) != Some(b"ustar") {
         return Err(Refusal::invalid(
-            "the body is to be a tar archive that is not compressed",
+            "the body is to be a tar archive that is not compressed, or comes with Content-Encoding: gzip",
         ));
     }
     let work = async {
@@ -152,7 +152,7 @@ pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
             .ok()
             .filter(|mode| *mode <= 0o777)
             .ok_or_else(|| {
-                Refusal::invalid("query parameter mode is to be octal permission bits, 0 to 777")
+                Refusal::invalid("query parameter mode is to be octal permission bits, 0 to 777: the mode_octal of a listing")
                     .detail("field", "mode")
             })?,
     };

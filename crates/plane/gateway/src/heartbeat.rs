@@ -14,16 +14,20 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use prism_api::{Op, Route};
 use tokio::time::timeout;
 
-use crate::accept::{self, BYTES, EVENTS, JSON, LINES};
-use crate::answer;
+use crate::accept::{self, EVENTS, JSON, LINES};
 use crate::query::Query;
+use crate::{answer, sse};
+
+/// Asks the leader not to hold back the head of an output that has not begun.
+pub(crate) const X_HEAD_EARLY: &str = "x-prism-head-early";
 
 /// What may be done to the answer of one request.
 #[derive(Default)]
 pub(crate) struct Heartbeat {
     every: Duration,
-    /// The type with which the head goes out ahead of an answer that takes long.
-    early: Option<&'static str>,
+    /// Whether the head goes out ahead of an answer that takes long.
+    early: bool,
+    client: sse::Client,
     gzip: bool,
     /// Not where they could be the last of the answer, and be taken for a line.
     spaces: bool,
@@ -31,7 +35,7 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    pub(crate) fn of(route: Option<&Route>, request: &Request<Body>, every: Duration) -> Self {
+    pub(crate) fn of(route: Option<&Route>, request: &mut Request<Body>, every: Duration) -> Self {
         let Some((op, Ok(query))) =
             route.map(|route| (route.op, Query::parse(route, request.uri().query())))
         else {
@@ -64,12 +68,15 @@ impl Heartbeat {
             accept::weight(header("accept-encoding").unwrap_or_default(), "gzip") > 0.0;
         let gzip = is_limited && follows && takes_gzip && (is_output || is_filtered);
         let waits = is_limited && request.method() == Method::GET && query.text("wait").is_some();
-        let is_raw = query.text("format") != Some("sse")
-            && !header("accept").is_some_and(|types| types.contains(EVENTS));
+        let client = sse::Client::of(request.headers());
+        if gzip {
+            request
+                .headers_mut()
+                .insert(X_HEAD_EARLY, HeaderValue::from(1));
+        }
         Self {
-            early: waits
-                .then_some(JSON)
-                .or((gzip && is_output && is_raw).then_some(BYTES)),
+            early: waits,
+            client,
             spaces: is_limited || !is_filtered,
             every,
             gzip,
@@ -82,11 +89,14 @@ impl Heartbeat {
         mut answer: BoxFuture<'static, Response<Body>>,
     ) -> Response<Body> {
         let mut answer = match self.early {
-            Some(kind) => timeout(self.every, &mut answer)
+            true => timeout(self.every, &mut answer)
                 .await
-                .unwrap_or_else(|_| ahead(kind, answer)),
-            None => answer.await,
+                .unwrap_or_else(|_| ahead(answer)),
+            false => answer.await,
         };
+        if self.client == sse::Client::EventSource && answer.headers().contains_key("retry-after") {
+            return sse::try_again(answer).await;
+        }
         if answer.body().size_hint().exact().is_some() || self.every.is_zero() {
             return answer;
         }
@@ -95,6 +105,7 @@ impl Heartbeat {
             .get(CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok())
         {
+            Some(EVENTS) if self.client == sse::Client::Httpx => b": alive\n",
             Some(EVENTS) => b": alive\n\n",
             Some(LINES) if self.spaces && !self.gzip => b" ",
             Some(JSON) => b" ",
@@ -126,12 +137,12 @@ impl Heartbeat {
 }
 
 /// Says 200 now. A refusal after that breaks the answer off, and is what the next request gets.
-fn ahead(kind: &'static str, answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
+fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
     let body = answer.map(|answer| match answer.status().is_success() {
         true => Ok(answer.into_body().into_data_stream()),
         false => Err(axum::Error::new(answer.status().to_string())),
     });
-    answer::of(kind, Body::from_stream(body.into_stream().try_flatten()))
+    answer::of(JSON, Body::from_stream(body.into_stream().try_flatten()))
 }
 
 struct Beating {

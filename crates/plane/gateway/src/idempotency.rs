@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prism_api::{KEY_MAX, Payload, Route};
 use prism_control::Control;
 use prism_state::IdempotencyKey;
-use prism_types::{Name, Reason, TokenId};
+use prism_types::{Name, Noun, Reason, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
@@ -91,6 +91,25 @@ pub(crate) async fn as_stored(
     {
         Ok(Some(_)) => old,
         _ => key,
+    }
+}
+
+/// Has a repeat be about what its name meant the first time.
+pub(crate) async fn keep_subject(app: &App, ask: &mut Ask) {
+    let (Some(key), Ok(name)) = (&ask.key, ask.param("id")) else {
+        return;
+    };
+    let first = |s: &prism_state::State| {
+        prism_state::answered(s, key, app.control.now()).ok()??;
+        let then = s.key_used(&key.key, app.control.now())?;
+        match ask.route.noun {
+            Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &ask.sight(), then),
+            Noun::Sandboxes => s.sandbox_as_of(name, &ask.sight(), then),
+            _ => None,
+        }
+    };
+    if let Some(id) = app.control.read(first).await {
+        ask.params.insert(0, ("id".to_owned(), id.to_string()));
     }
 }
 

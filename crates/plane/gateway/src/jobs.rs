@@ -104,6 +104,16 @@ pub(crate) async fn select<T: Send>(
     let after: Option<JobId> = cursor(ask, &tag(ask, "j", "asc"))?;
     let take = limit(ask)? + 1;
     let finished = Period::of(ask, "finished")?;
+    if !finished.has(None)
+        && !JobState::ALL
+            .iter()
+            .any(|state| state.is_final() && ask.query.takes_state(state.as_str()))
+    {
+        return Err(Refusal::invalid(
+            "what is in that state has not finished, so nothing can match",
+        )
+        .detail("field", "state"));
+    }
     let name = ask.query.text("name");
     let group = ask.query.text("group");
     let passes = |job: &Job| {
@@ -162,6 +172,11 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         app.control
             .hold_for(found.id, std::time::Duration::from_secs(seconds));
     }
+    answer::json(&with_cause(app, found).await?)
+}
+
+/// With what has failed in it.
+pub(crate) async fn with_cause(app: &App, mut found: JobView) -> Answered<JobView> {
     if found.status != JobState::Completed
         && let Some(why) = history::failure(app, found.id).await?
     {
@@ -170,7 +185,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             None => why,
         });
     }
-    answer::json(&found)
+    Ok(found)
 }
 
 /// The job of a stream. One that is gone on with stays with its job, though the name may mean a newer one by now.
@@ -319,6 +334,16 @@ pub(crate) async fn remove(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
             let mut refusal = Refusal::not_found("a job was removed under this key already");
             refusal.rejection.outcome = prism_types::Outcome::Applied;
             return Err(refusal);
+        }
+        if app
+            .control
+            .read(|s| {
+                s.webhooks()
+                    .any(|hook| hook.namespace.as_str() == job.namespace)
+            })
+            .await
+        {
+            app.removed_jobs.keep(with_cause(app, job.clone()).await?);
         }
         app.propose(ask, Command::RemoveJob { id: job.id }).await?;
         let (after, labels) = Default::default();

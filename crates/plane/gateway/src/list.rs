@@ -158,7 +158,7 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(crate) fn of(ask: &Ask) -> Answered<Self> {
-        let labels = ask
+        let labels: Vec<(String, String)> = ask
             .query
             .every("label")
             .map(|text| match text.split_once('=') {
@@ -170,6 +170,15 @@ impl Filter {
                 .detail("field", "label")),
             })
             .collect::<Answered<_>>()?;
+        if labels
+            .iter()
+            .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
+        {
+            return Err(Refusal::invalid(
+                "a label is asked for with two values, and all must hold: ask for each by itself",
+            )
+            .detail("field", "label"));
+        }
         let namespace = ask.query.text("namespace").map(str::to_owned);
         let sight = ask.sight();
         Ok(Self {
@@ -189,7 +198,18 @@ impl Filter {
 
     /// Whether a thing without a namespace is wanted.
     pub(crate) fn takes_labels(&self, labels: &Labels) -> bool {
-        self.labels.iter().all(|(k, v)| labels.get(k) == Some(v))
+        let has =
+            |(key, value): (&str, &str)| labels.get(key.trim()).is_some_and(|own| own == value);
+        // `a=1,b=2` is two labels, unless one has just that value.
+        let has_each = |key: &str, value: &str| {
+            value.contains(',')
+                && format!("{key}={value}")
+                    .split(',')
+                    .all(|one| one.split_once('=').is_some_and(has))
+        };
+        self.labels
+            .iter()
+            .all(|(key, value)| has((key, value)) || has_each(key, value))
     }
 
     /// Whether a thing of a namespace is wanted, and there for whoever asks.

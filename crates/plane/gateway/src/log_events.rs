@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::Response;
-use futures::StreamExt;
+use axum::http::{HeaderValue, Response};
+use futures::{StreamExt, TryStreamExt};
 use prism_api::{Op, Stream};
 use prism_types::{JobId, Reason};
 use serde_json::json;
@@ -20,8 +20,8 @@ use crate::{execs, jobs, logs, sandboxes, sse};
 
 /// So long the head waits for a refusal; a task may wait for days.
 const HEAD: Duration = Duration::from_secs(1);
-/// The id of the last event.
-const END: &str = "end";
+/// Ends the id of the last event of what is over.
+const END: &str = ".end";
 
 async fn raw(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     match ask.route.op {
@@ -32,16 +32,21 @@ async fn raw(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 
 pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
     let last = ask.last_event_id();
-    match (ask.prefers(&[BYTES, EVENTS]), last.as_deref()) {
+    match (ask.prefers(&[BYTES, EVENTS]), &last) {
+        (BYTES, None)
+            if ask.route.op == Op::JobLogs
+                && ask.headers.contains_key(crate::heartbeat::X_HEAD_EARLY) =>
+        {
+            return head_first(app.clone(), ask).await;
+        }
         (BYTES, None) => return raw(app, &ask).await,
         (BYTES, _) => return Err(sse::foreign_id()),
-        (_, Some(END)) => return Ok(answer::nothing()),
         _ => {}
     }
-    let all_attempts = ask.query.flag("follow") && ask.query.text("attempt").is_none();
+    let all_attempts = ask.query.text("attempt").is_none();
     let mut before = None;
     if let Some(last) = &last {
-        let [whose, attempt, offset] = Vec::from_iter(last.split('.'))
+        let [whose, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
             .try_into()
             .map_err(|_| sse::foreign_id())?;
         for (name, number) in [("attempt", attempt), ("offset", offset)] {
@@ -59,11 +64,20 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         all_attempts,
     };
     let is_superseded = follower.has_later_attempt().await;
+    let was_over = follower.end().await?.0;
+    // This alone keeps an EventSource from asking again.
+    if was_over && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END)) {
+        return Ok(answer::nothing());
+    }
     let first = match tokio::time::timeout(HEAD, raw(app, &follower.ask))
         .await
         .ok()
     {
-        Some(Err(_)) if is_superseded => None,
+        Some(Err(why))
+            if is_superseded || last.is_some() && why.rejection.reason == Reason::WrongState =>
+        {
+            None
+        }
         Some(Err(why)) if last.is_some() && why.rejection.reason == Reason::NotFound => {
             return Err(sse::expired(&why.rejection.message));
         }
@@ -72,14 +86,14 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     Ok(stream::answer(app, EVENTS, |sink| async move {
         tokio::select! {
             () = sink.gone() => {}
-            sent = follower.run(first, &sink) => if let Err(why) = sent {
+            sent = follower.run(first, was_over, &sink) => if let Err(why) = sent {
                 sink.break_off(&why.rejection.message).await;
             },
         }
     }))
 }
 
-/// Has the request mean one job or exec from now on, whichever is the newest later.
+/// Has the request mean one attempt or exec from now on, whichever is the newest later.
 async fn pin(app: &App, ask: &mut Ask, before: Option<&str>) -> Answered<(String, Option<JobId>)> {
     if ask.route.op == Op::JobLogs {
         let before = before
@@ -88,17 +102,62 @@ async fn pin(app: &App, ask: &mut Ask, before: Option<&str>) -> Answered<(String
             .map_err(|_| sse::foreign_id())?;
         let job = jobs::followed(app, ask, before).await?;
         ask.params = vec![("id".to_owned(), job.to_string())];
+        let task = app
+            .control
+            .read(|s| s.task(job, ask.query.number("task").unwrap_or(0) as u32))
+            .await;
+        if let Some(task) = task.filter(|_| ask.query.text("attempt").is_none()) {
+            ask.query.set("attempt", logs::usual_attempt(ask, &task));
+        }
         return Ok((job.to_string(), Some(job)));
     }
-    if let Some(exec) = before.filter(|_| ask.query.text("exec").is_none()) {
+    if let Some((sandbox, exec)) = before.and_then(|whose| whose.split_once('_')) {
+        let now = sandboxes::with_files(app, ask)
+            .await
+            .map_err(|why| sse::expired(&why.rejection.message))?;
+        if now.id.to_string() != sandbox {
+            return Err(sse::expired("it was of another sandbox"));
+        }
+        let exec = ask.query.text("exec").unwrap_or(exec).to_owned();
         ask.query.set("exec", exec);
     }
-    let exec = logs::which_exec(ask, &sandboxes::place(app, ask, true).await?).await?;
-    ask.query.set("exec", &exec);
+    let place = sandboxes::place(app, ask, true).await?;
+    let exec = logs::which_exec(ask, &place).await?;
+    let whose = format!("{}_{exec}", place.id);
+    ask.params = vec![
+        ("id".to_owned(), place.id.to_string()),
+        ("exec".to_owned(), exec),
+    ];
     before
-        .is_none_or(|before| before == exec)
-        .then_some((exec, None))
+        .is_none_or(|before| before == whose)
+        .then_some((whose, None))
         .ok_or_else(sse::foreign_id)
+}
+
+/// Raw output whose head does not wait for its task, so that signs of life can follow it.
+async fn head_first(app: Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
+    pin(&app, &mut ask, None).await?;
+    if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &ask)).await {
+        return output;
+    }
+    let [attempt, offset] =
+        ["attempt", "offset"].map(|name| HeaderValue::from(ask.query.number(name).unwrap_or(0)));
+    let headers = [(X_ATTEMPT, attempt), (X_OFFSET, offset.clone())];
+    let body = async move {
+        let output = raw(&app, &ask)
+            .await
+            .ok()
+            .filter(|output| output.headers().get(X_OFFSET) == Some(&offset));
+        output
+            .map(|output| output.into_body().into_data_stream())
+            .ok_or_else(|| axum::Error::new("it is not what its head has said"))
+    };
+    let mut answer = answer::of(
+        BYTES,
+        Body::from_stream(futures::stream::once(body).try_flatten()),
+    );
+    answer.headers_mut().extend(headers);
+    Ok(answer)
 }
 
 struct Follower {
@@ -127,6 +186,35 @@ impl Follower {
             .await
     }
 
+    fn id(&self) -> String {
+        format!(
+            "{}.{}.{}",
+            self.whose,
+            self.number("attempt"),
+            self.number("offset")
+        )
+    }
+
+    /// Whether it is over, and how it stands.
+    async fn end(&self) -> Answered<(bool, serde_json::Value)> {
+        if self.job.is_some() {
+            let task = self.task().await;
+            return Ok((
+                task.is_some_and(|it| {
+                    it.state.is_final()
+                        || !self.all_attempts && u64::from(it.attempt) > self.number("attempt")
+                }),
+                json!({"status": task.map(|it| it.state), "attempt": task.map(|it| it.attempt)}),
+            ));
+        }
+        self.exec(None).await
+    }
+
+    async fn exec(&self, wait: Option<Duration>) -> Answered<(bool, serde_json::Value)> {
+        let exec = execs::look(&self.app, &self.ask, wait).await?;
+        Ok((exec.exit.is_some(), json!(exec)))
+    }
+
     async fn has_later_attempt(&self) -> bool {
         let attempt = self
             .ask
@@ -139,8 +227,14 @@ impl Follower {
             .is_some_and(|(task, attempt)| u64::from(task.attempt) > attempt)
     }
 
-    async fn run(&mut self, mut first: Option<Response<Body>>, sink: &Sink) -> Answered<()> {
-        send(sink, ": output follows\n\n".into()).await;
+    async fn run(
+        &mut self,
+        mut first: Option<Response<Body>>,
+        was_over: bool,
+        sink: &Sink,
+    ) -> Answered<()> {
+        let mut id = self.id();
+        send(sink, sse::position(&id)).await;
         let mut is_retry = false;
         loop {
             let output = match first.take() {
@@ -163,18 +257,22 @@ impl Follower {
                 }
                 Err(why) => return Err(why),
             }
-            if !self.all_attempts || self.job.is_none() {
+            id = self.id();
+            // Without `follow` an attempt that still ran may have printed more since.
+            if !self.all_attempts
+                || self.job.is_none()
+                || !is_superseded && !self.ask.query.flag("follow")
+            {
                 break;
             }
             is_retry = true;
             self.ask.query.set("attempt", self.number("attempt") + 1);
             self.ask.query.set("offset", 0);
         }
-        let end = match self.task().await {
-            Some(task) => json!({"status": task.state, "attempt": task.attempt}),
-            None => json!({"exec": self.whose}),
-        };
-        send(sink, sse::event(END, "end", &end)).await;
+        let follows = self.ask.query.flag("follow");
+        while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {}
+        id += if was_over || follows { END } else { "" };
+        send(sink, sse::event(&id, "end", &self.end().await?.1)).await;
         Ok(())
     }
 
@@ -218,6 +316,7 @@ impl Follower {
                 send(sink, sse::of_line(&id(offset), "", &line)).await;
             }
             if piece.is_none() {
+                self.ask.query.set("offset", offset);
                 return Ok(());
             }
         }

@@ -328,6 +328,14 @@ async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
     ran.await
 }
 
+/// The last; but who comes to follow a task that is queued wants the attempt to come.
+pub(crate) fn usual_attempt(ask: &Ask, task: &prism_state::TaskView) -> u32 {
+    let is_next = ask.query.flag("follow")
+        && task.state == TaskState::Queued
+        && ask.query.number("offset").unwrap_or(0) == 0;
+    task.attempt + u32::from(is_next)
+}
+
 /// Which attempt is meant, and the nodes that may have its output, the likeliest first. Waits for a task that was not
 /// placed yet if it is to be followed.
 async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<NodeId>)> {
@@ -359,11 +367,7 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
             Ok::<_, Refusal>((job.id(), job.record().state.is_final(), task, nodes))
         });
         let (job, over, task, nodes) = found.await?;
-        // Who comes to follow a task that is queued again wants the attempt to come.
-        let is_next = follow
-            && task.state == TaskState::Queued
-            && ask.query.number("offset").unwrap_or(0) == 0;
-        let attempt = wanted.unwrap_or(task.attempt + u32::from(is_next));
+        let attempt = wanted.unwrap_or(usual_attempt(ask, &task));
         if attempt > task.attempt || attempt == 0 {
             if follow && !over && !task.state.is_final() {
                 tokio::select! {

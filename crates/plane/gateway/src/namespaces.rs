@@ -109,7 +109,37 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     never.take(NAMED).chain(uncounted.take(NAMED)).collect()
 }
 
-pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+/// A namespace may be sent back as it was read. Only its quota is set here, so its rule for keeping has to be as it is.
+async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
+    let sent: serde_json::Value = ask.json().unwrap_or_default();
+    if !sent["quota"].is_object() {
+        return Ok(());
+    }
+    let name = ask.param("name")?.parse().ok();
+    let limits = app
+        .control
+        .read(|s| s.limits(name.as_ref(), app.control.now()))
+        .await;
+    if !sent["retention"].is_null()
+        && sent["retention"] != serde_json::json!(retention_view(app, limits))
+    {
+        return Err(Refusal::invalid(
+            "retention is changed by POST /api/v1/namespaces/NAME/retention; leave it out here",
+        )
+        .detail("field", "retention"));
+    }
+    if let Some(beside) = ["cpu", "memory", "disk", "instances", "sandboxes"]
+        .iter()
+        .find(|field| sent.get(field).is_some())
+    {
+        return Err(Refusal::invalid(format!("{beside} belongs into quota")));
+    }
+    ask.body = answer::line(&sent["quota"]);
+    Ok(())
+}
+
+pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
+    take_quota(app, &mut ask).await?;
     let text = ask.param("name")?;
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
         Refusal::new(Reason::Invalid, why.to_string()).detail("field", "name")

@@ -46,6 +46,7 @@ pub(crate) fn file(entry: FileEntry) -> FileEntryView {
         },
         size: entry.size,
         mode: entry.mode,
+        mode_octal: Some(format!("{:03o}", entry.mode & 0o777)),
         modified: entry.modified,
         target: entry.target,
     }

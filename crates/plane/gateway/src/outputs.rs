@@ -163,10 +163,8 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .filter(|_| ask.header("if-range").is_none_or(|of| of == tag))
         .and_then(|range| part(&range, size));
     if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
-        return Err(
-            Refusal::invalid(format!("the range is outside the file's {size} bytes"))
-                .with_status(416),
-        );
+        let why = format!("the range is outside the file's {size} bytes");
+        return Err(Refusal::invalid(why).with_status(416));
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
     let mut piece = Piece::rest(sha256, size, start);

@@ -52,17 +52,23 @@ pub(crate) async fn run(
     entry: Entry,
     route: Option<&'static Route>,
     params: Params,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> Response<Body> {
     let request_id = request_id(request.headers());
     let id = HeaderValue::from_str(&request_id);
     // Signs of life are for the server to give that the client has asked.
     let heartbeat = Heartbeat::of(
         route.filter(|_| !entry.handed_on),
-        &request,
+        &mut request,
         entry.desk.common.config.keep_alive,
     );
-    let answer = respond(entry, route, params, body::drained(request), request_id);
+    let answer = respond(
+        entry,
+        route,
+        params,
+        body::drained(request).await,
+        request_id,
+    );
     let mut answer = heartbeat.around(answer.boxed()).await;
     let headers = answer.headers_mut();
     headers.extend(id.map(|id| (X_REQUEST_ID, id)));
@@ -305,7 +311,7 @@ async fn serve(
         }
         _ => (None, None),
     };
-    let ask = Ask {
+    let mut ask = Ask {
         route,
         params,
         query,
@@ -322,6 +328,7 @@ async fn serve(
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         ask.no_body()?;
     }
+    idempotency::keep_subject(app, &mut ask).await;
     let place = watch::place(app, &ask)?;
     list::refuse_unmatchable(app, &ask).await?;
     let answer = conditions::serve(app, ask).await?;

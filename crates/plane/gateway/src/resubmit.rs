@@ -89,9 +89,11 @@ pub(crate) async fn read(
     kind: WireKind,
     body: Bytes,
 ) -> Answered<Submission> {
-    let kept = (body.len() <= SPEC_MAX)
-        .then(|| body.clone())
-        .unwrap_or_default();
+    let kept = if body.len() <= SPEC_MAX {
+        body.clone()
+    } else {
+        Bytes::new()
+    };
     let json = || serde_json::from_slice::<Value>(&kept).unwrap_or_default();
     let (refusal, sent) = match submit::read(kind, body).await {
         Ok(read) => {
@@ -101,6 +103,9 @@ pub(crate) async fn read(
         }
         Err(refusal) => (refusal, json()),
     };
+    if kind == WireKind::Job && sent["sweep"].is_string() && sent["job"].is_null() {
+        return submit::read(WireKind::Sweep, kept).await;
+    }
     if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
         return Err(refusal);
     }

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use prism_types::Reason;
 use serde::Serialize;
 
+use crate::accept::EVENTS;
 use crate::answer;
 use crate::refuse::Refusal;
 
@@ -27,9 +28,45 @@ pub(crate) fn event(id: &str, name: &str, data: &impl Serialize) -> Bytes {
     of_line(id, name, &answer::line(data))
 }
 
-/// Moves the place from which a client goes on, without an event.
-pub(crate) fn place(id: &str) -> Bytes {
-    format!("id: {id}\n\n").into()
+/// Says from where a client is to go on that has had no event yet, or none for long.
+pub(crate) fn position(id: &str) -> Bytes {
+    of_line(id, "position", b"{}")
+}
+
+/// Clients differ in what they make of the same stream.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Client {
+    /// Gives a named event to the listeners of that name only, and an unnamed one to `onmessage` only; gives up at any status but 200.
+    EventSource,
+    /// Hands a block without data over as an event.
+    Httpx,
+    #[default]
+    Other,
+}
+
+impl Client {
+    pub(crate) fn of(headers: &axum::http::HeaderMap) -> Self {
+        let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let is_javascript = header("sec-fetch-mode").is_some()
+            || header("user-agent").is_none_or(|name| name.starts_with("Mozilla/"));
+        match (
+            header("accept"),
+            header("cache-control"),
+            header("user-agent"),
+        ) {
+            (Some(EVENTS), Some("no-cache"), _) if is_javascript => Self::EventSource,
+            (_, _, Some(name)) if name.starts_with("python-httpx") => Self::Httpx,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// A refusal that will pass, as a stream that breaks at once.
+pub(crate) async fn try_again(refusal: Response<Body>) -> Response<Body> {
+    let why = axum::body::to_bytes(refusal.into_body(), 1 << 20)
+        .await
+        .unwrap_or_default();
+    answer::of(EVENTS, of_line("", "broken", &why))
 }
 
 pub(crate) fn foreign_id() -> Refusal {

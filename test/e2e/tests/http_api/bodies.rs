@@ -41,7 +41,8 @@ fn who_is_refused_while_sending_gets_the_status() {
     const answer = await fetch(process.env.api + "/jobs", {method: "POST", headers: {authorization: "Bearer " + token}, body: Buffer.alloc(26 << 20)});
     console.log(answer.status + "," + answer.headers.has("www-authenticate"), (await answer.json()).outcome);
 }' | sort | uniq -c | xargs)" "8 401,true not_applied 8 413,false not_applied"
-fails 'Error 401' python3 -c "import urllib.request; urllib.request.urlopen('$api/jobs', bytes(20 << 20))""#,
+fails 'Error 401' python3 -c "import urllib.request; urllib.request.urlopen('$api/jobs', bytes(20 << 20))"
+token=old answers 401 jobs -d '{}' -H 'expect: 100-continue' -A Java-http-client/17; grep '100 Continue' head"#,
     );
 }
 
@@ -70,6 +71,7 @@ for n in $(seq 8); do
     prismctl namespace set team --cpu $n & prismctl namespace set team --instances $n; wait $!
     same "$(ask namespaces/team | jq -j '.quota | .cpu, .instances')" $n$n
 done
+ask namespaces/team | jq '.quota.cpu = 9' | answers 200 namespaces/team -X PUT -d @-; same "$(jq -r .quota.cpu answer)" 9
 answers 200 namespaces/team; tag=$(header etag)
 jq .retention answer | answers 200 namespaces/team/retention -d @- -H "if-match: $tag"
 answers 412 namespaces/team -X PUT -d '{}' -H "if-match: $tag"
@@ -104,9 +106,17 @@ same "$(ask 'sandboxes/box/exec?stream=true' -d '{"argv": ["printenv", "N"], "ti
 #[test]
 fn a_sandbox_on_a_full_node_says_what_it_waits_for() {
     bash(
-        r#"all="\"resources\": {\"cpu\": $(ask nodes | jq 'first(.. | .capacity?.cpu // empty)')}"
+        r#"all="\"resources\": {\"memory\": $(ask nodes | jq '.items[0].facts.memory_bytes * 0.6 | floor')}"
 answers 201 sandboxes -d "{\"name\": \"a\", $all}"; answers 201 sandboxes -d "{\"name\": \"b\", $all}"
-jq -e '.status == "PENDING" and .reason == "no_placement" and (.message | test("cpu"))' answer
+jq -e '.status == "PENDING" and .reason == "no_placement" and (.message | test("memory"))' answer
 ask 'sandboxes/b?wait=5m' > later & answers 200 sandboxes/a -X DELETE; wait $!; grep RUNNING later"#,
+    );
+}
+
+#[test]
+fn the_tag_of_a_link_changes_with_its_file() {
+    bash(
+        r#"box; inside 'seq 30000 > a; mkdir d; ln -s ../a d/link'; answers 200 'sandboxes/box/files?path=d/link'
+inside 'echo >> a'; answers 200 'sandboxes/box/files?path=d/link' -H "if-none-match: $(header etag)""#,
     );
 }

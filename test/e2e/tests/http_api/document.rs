@@ -1,3 +1,65 @@
 //! `/openapi.json` is held to the server by generated clients and by a fuzzer.
 
-use super::bash;
+use super::{bash, without_network};
+
+/// Generates a client, in whose folder `run` prints how a job and a sweep have ended, and their results.
+fn generated(options: &str, run: &str) {
+    bash(&format!(
+        r#"export server=http://$address
+JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 $tools/bin/openapi-generator-cli generate -i $server/openapi.json -o . -g {options} > ~/generator.log
+same "$( ({run}) | xargs)" "COMPLETED 0 1 COMPLETED 7 8""#
+    ));
+}
+
+#[test]
+fn a_generated_python_client_works() {
+    generated(
+        "python",
+        "PYTHONPATH=. $tools/bin/python $here/generated/main.py",
+    );
+}
+
+#[test]
+fn a_generated_typescript_client_works() {
+    generated(
+        "typescript-fetch",
+        "cp $here/generated/main.ts . && tsc --target es2020 --module commonjs main.ts && node main.js",
+    );
+}
+
+#[test]
+fn a_generated_rust_client_works() {
+    let (cargo, home) = (env!("CARGO"), env!("CARGO_HOME"));
+    let network = ["SSL_CERT_FILE", "HTTPS_PROXY", "https_proxy"]
+        .map(|name| std::env::var(name).map_or(String::new(), |value| format!("{name}='{value}' ")))
+        .concat();
+    generated(
+        "rust",
+        // With our versions of the crates that both use.
+        &format!("cp $here/generated/main.rs src; cp $here/../../../../Cargo.lock .
+{network}PATH=$(dirname '{cargo}'):$PATH CARGO_HOME='{home}' CARGO_INCREMENTAL=0 cargo run -q -j1 --no-default-features -F tokio/macros,tokio/rt --config profile.dev.debug=false"),
+    );
+}
+
+#[test]
+fn the_examples_of_requests_are_taken() {
+    // There is no such archive and no registry.
+    without_network(
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "ImageLoad ImagePull""#,
+    );
+}
+
+#[test]
+fn a_fuzzer_finds_no_answer_that_is_not_described() {
+    without_network(
+        r#"box; answers 200 sandboxes/box/exec -d '{"id": "first", "argv": ["echo"]}'
+answers 201 sweeps -d '{"sweep": "box", "command": "printf \"{\\\"n\\\": %s}\" {x}; exit {x}", "space": {"x": [0, 1]}, "objective": {"minimize": "n"}}'; over box
+export reader=$(prismctl token create reader --role viewer)
+fuzz() {
+    $tools/bin/schemathesis --config-file $here/schemathesis.toml run http://$address/openapi.json -H "authorization: Bearer $token" --seed 1 -n 8 --no-shrink \
+        --phases fuzzing --suppress-health-check all --request-timeout 120 -c status_code_conformance,content_type_conformance,response_headers_conformance,response_schema_conformance "$@"
+}
+fuzz --include-method GET; fuzz --exclude-method GET
+ends 1 grep 'status=500\|panicked' ~/server.log"#,
+    );
+}

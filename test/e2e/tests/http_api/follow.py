@@ -23,7 +23,7 @@ for _ in range(2000):
                     event = dict(line.split(": ", 1) for line in block.decode().split("\n"))
                     if "id" in event:
                         headers["last-event-id"] = event["id"]
-                    if "data" in event:
+                    if "data" in event and event.get("event") != "position":
                         print(event.get("event", "message"), event["data"], flush=True)
                         count += 1
                     if event.get("event") == last:

@@ -68,7 +68,7 @@ same "$(ask 'jobs/it/results?from=598' | jq .index)" "$(seq 598 599)"
 ask 'jobs/it/results?format=sse' | sed -n 's/^id: //p' > ids; first=$(jq -r .id answer)
 answers 204 'jobs/it/results?format=sse&follow=true' -H "last-event-id: $(tail -n 1 ids)"
 job it true
-same "$(ask "jobs/it/results?format=sse&last_event_id=$(sed -n 599p ids)" | data | jq -sc 'map(.index // .status)')" '[599,"COMPLETED"]'
+same "$(ask "jobs/it/results?format=sse&last_event_id=$(sed -n 600p ids)" | data | jq -sc 'map(.index // .status)')" '[599,"COMPLETED"]'
 answers 200 jobs/$first -X DELETE; answers 410 "jobs/it/results?format=sse&last_event_id=$(head -n 1 ids)""#,
     );
 }
@@ -122,5 +122,30 @@ fn prismctl_keeps_to_retry_after() {
         r#"proxy 'add_header Retry-After 20 always; access_log asked; return 429; } location /health { return 200;'
 PRISM_TOKEN=$token fails 429 prismctl --api ${api%/api/v1} --timeout 30s job ls
 same "$(grep -c /jobs ~/asked)" 2"#,
+    );
+}
+
+#[test]
+fn a_stream_goes_on_with_its_own_work_when_the_name_is_used_again() {
+    bash(
+        r#"ids() { ask "$1" | sed -n 's/^id: //p'; }
+job it 'echo $PRISM_TASK_ATTEMPT; false'; first=$(jq -r .id answer); over it
+results=$(ids 'jobs/it/results?format=sse' | sed -n 1p); log=$(ids 'jobs/it/logs?format=sse' | tail -n 1); seq=$(ask 'events?subject=it' | jq '.items[0].seq')
+answers 204 "jobs/it/logs?format=sse&last_event_id=$log"
+answers 200 jobs/it/retry -X POST -H 'idempotency-key: k'; over it; job it true; over it
+same "$(ask jobs/it/retry -X POST -H 'idempotency-key: k' | jq -r .id)" $first
+ask "jobs/it/results?format=sse&follow=true&last_event_id=$results" | grep FAILED; ask "events?subject=it&last_event_id=$seq" | grep job.failed
+same "$(ask "jobs/it/logs?format=sse&last_event_id=$log" | data | jq -j '.text // ""')" 2
+box; ends 3 inside 'echo a; exit 3'; ask 'sandboxes/box/logs?format=sse&follow=true' | grep '"code":3'; log=$(ids 'sandboxes/box/logs?format=sse' | sed -n 1p)
+sb rm box; box; inside 'echo b'; answers 410 "sandboxes/box/logs?format=sse&last_event_id=$log""#,
+    );
+}
+
+#[test]
+fn the_log_of_a_task_that_waits_has_its_head_in_time() {
+    bash(
+        r#"proxy; job before 'sleep 600'; job it 'echo late' '"after": "any:before",'
+ask 'jobs/it/logs?follow=true' --compressed -D early > log & soon grep -i 'x-attempt: 1' early
+answers 200 jobs/before/cancel -X POST; wait $!; same "$(< log)" late"#,
     );
 }

@@ -24,9 +24,10 @@ prismctl events --kind webhook.dropped | grep 410"#,
 #[test]
 fn a_webhook_gets_what_it_asks_for_of_its_own_namespace() {
     receiving(
-        r#"ask webhooks/it | jq '.labels = {tell: "yes"}' | answers 200 webhooks/it -X PUT -d @-; ends 1 grep whsec answer
+        r#"ask webhooks/it | jq '.labels = {tell: "yes"}' | answers 200 webhooks/it -X PUT -d @-; grep -Ff secret answer
 prismctl namespace create other
-job foreign true '"namespace": "other", "labels": {"tell": "yes"},'; job plain true; over foreign; over plain
+job foreign true '"namespace": "other", "labels": {"tell": "yes"},'; over foreign
+for _ in 1 2 3; do job plain true; over plain; answers 200 jobs/plain -X DELETE; done
 job meant true '"labels": {"tell": "yes"},'; soon grep meant got; same "$(wc -l < got)" 1
 token=$(ask tokens -d '{"name": "guest", "role": "submitter", "namespaces": ["other"]}' | jq -r .token)
 same "$(ask webhooks | jq -c .items)" '[]'; answers 404 'webhooks/it?namespace=default'

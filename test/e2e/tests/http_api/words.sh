@@ -2,7 +2,7 @@ tools=/opt/prism-test/clients
 export PYTHONDONTWRITEBYTECODE=1
 free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])'; }
 server() {
-    prismd dev --data-dir="$XDG_DATA_HOME/dev" --api="${address:-127.0.0.1:0}" "$@" > ~/ready 2>> ~/server.log &
+    prismd --bootstrap --name=box --serf=127.0.0.1:0 --data-dir="$XDG_DATA_HOME/server" --api="${address:-127.0.0.1:0}" "$@" > ~/ready 2>> ~/server.log &
     pid=$!
     soon grep ready ~/ready
     soon prismctl info
@@ -28,6 +28,6 @@ small='"resources": {"cpu": "10m", "memory": "32Mi"}'
 job() { answers 201 jobs -d "{\"job\": \"$1\", \"command\": $(jq -n --arg line "$2" '$line'), ${3:-} $small}"; }
 over() { ask "jobs/$1?wait=5m" | jq -r .status; }
 box() { answers 201 sandboxes -d "{\"name\": \"box\", $small}"; }
-data() { sed -n 's/^data: //p' "$@"; }
+data() { sed -n '/^data: {}$/d; s/^data: //p' "$@"; }
 server
 export api=http://$address/api/v1 token=$(prismctl token create test --role admin 2> /dev/null)

@@ -11,6 +11,8 @@ const KNOWN: &[&str] = &[
     "anyOf",
     "oneOf",
     "not",
+    "if",
+    "then",
     "maxProperties",
     "properties",
     "required",
@@ -59,6 +61,12 @@ pub fn check(document: &Value, schema: &Value, value: &Value, at: &str) -> Resul
         .is_some_and(|not| check(document, not, value, at).is_ok())
     {
         return Err(format!("{at}: {value} is ruled out"));
+    }
+    if keywords
+        .get("if")
+        .is_some_and(|it| check(document, it, value, at).is_ok())
+    {
+        check(document, &schema["then"], value, at)?;
     }
     if let Some(words) = keywords.get("enum")
         && !words.as_array().unwrap().contains(value)

@@ -23,8 +23,25 @@ struct Drained {
     is_coming: bool,
 }
 
-pub(crate) fn drained(request: Request<Body>) -> Request<Body> {
-    let is_coming = !request.headers().contains_key(EXPECT);
+pub(crate) async fn drained(mut request: Request<Body>) -> Request<Body> {
+    let mut is_coming = !request.headers().contains_key(EXPECT)
+        || request.version() == axum::http::Version::HTTP_10;
+    // Java 17 hangs at any answer but 100. hyper sends that once the body is asked for, and reads none of it before.
+    let is_java = request
+        .headers()
+        .get("user-agent")
+        .is_some_and(|name| name.as_bytes().starts_with(b"Java-http-client"));
+    if is_java
+        && request
+            .headers()
+            .get_all(EXPECT)
+            .iter()
+            .all(|said| said.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+        && !is_coming
+    {
+        is_coming = futures::poll!(request.body_mut().frame()).is_pending();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     request.map(|body| Body::new(Drained { body, is_coming }))
 }
 

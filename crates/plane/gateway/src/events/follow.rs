@@ -48,25 +48,21 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
     }
 }
 
-/// An `EventSource` gives a named event to the listeners of that name only, and an unnamed one to `onmessage` only. Other clients hand
-/// over both, and would have each twice.
-fn is_event_source(ask: &Ask) -> bool {
-    let is = |name, value| ask.header(name).as_deref() == Some(value);
-    let is_javascript = ask.header("sec-fetch-mode").is_some()
-        || ask
-            .header("user-agent")
-            .is_none_or(|name| name.starts_with("Mozilla/"));
-    is("accept", EVENTS) && is("cache-control", "no-cache") && is_javascript
-}
-
 pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Response<Body> {
-    let names =
-        ask.query
-            .text("names")
-            .unwrap_or(if is_event_source(ask) { "both" } else { "kind" });
+    let client = sse::Client::of(&ask.headers);
+    let names = ask
+        .query
+        .text("names")
+        .unwrap_or(if client == sse::Client::EventSource {
+            "both"
+        } else {
+            "kind"
+        });
     let follower = Follower {
         app: app.clone(),
         wanted,
+        client,
+        has_positions: client == sse::Client::EventSource || ask.query.text("names").is_some(),
         named: names != "none",
         unnamed: names != "kind",
     };
@@ -76,17 +72,28 @@ pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Re
 struct Follower {
     app: Arc<App>,
     wanted: Wanted,
+    client: sse::Client,
+    has_positions: bool,
     named: bool,
     unnamed: bool,
 }
 
 impl Follower {
+    /// Released programs take all data for an event of the log.
+    fn position(&self, seq: u64) -> bytes::Bytes {
+        match self.client {
+            _ if self.has_positions => sse::position(&seq.to_string()),
+            sse::Client::Httpx => bytes::Bytes::new(),
+            _ => format!("id: {seq}\n\n").into(),
+        }
+    }
+
     async fn send(self, mut from: u64, sink: Sink) {
         let app = &self.app;
         let mut changed = app.control.changed();
         // With an id from the start, a client that has had no event yet goes on from the right place too.
         let mut told = from.saturating_sub(1);
-        let mut text = [b": events follow\n", &*sse::place(&told.to_string())].concat();
+        let mut text = [b": events follow\n", &*self.position(told)].concat();
         let mut whole_from = 0;
         loop {
             changed.mark_unchanged();
@@ -115,7 +122,7 @@ impl Follower {
             }
             if from > told.saturating_add(PASSED_MAX) {
                 told = from - 1;
-                text.extend(sse::place(&told.to_string()));
+                text.extend(self.position(told));
             }
             if !text.is_empty() && sink.send(std::mem::take(&mut text).into()).await.is_err() {
                 return;

@@ -149,15 +149,36 @@ async fn named(app: &App, ask: &Ask, text: &str) -> Answered<String> {
         return Ok(text.to_ascii_lowercase());
     }
     let sight = ask.sight();
+    // Who reconnects means what the name meant when it left.
+    let last = match ask.last_event_id().and_then(|id| id.parse().ok()) {
+        Some(seq) => {
+            app.control
+                .store()
+                .get(event_key(seq).as_bytes(), None)
+                .await?
+        }
+        None => None,
+    };
+    let then = last.and_then(|item| Some(decode_event(&item.key, &item.value).ok()?.at));
     let found = app.control.read(|s| {
         let (head, task) = text.rsplit_once('.').unwrap_or((text, ""));
         let job = s.job_called(head, &sight)?.map(|job| job.id().0);
+        let job = then
+            .and_then(|then| s.job_as_of(head, &sight, then))
+            .or(job);
         let job = job.or_else(|| Some(s.find_removed("job", head, &sight)?.id));
         let job = job.and_then(|id| match task {
             "" => Some(id.to_string()),
             _ => Some(format!("{id}.{}", task.parse::<u32>().ok()?)),
         });
-        let sandbox = || s.last_sandbox(text, &sight).map(|s| s.id.to_string());
+        let sandbox = || {
+            let earlier = then.and_then(|then| s.sandbox_as_of(text, &sight, then));
+            Some(
+                earlier
+                    .or_else(|| Some(s.last_sandbox(text, &sight)?.id.0))?
+                    .to_string(),
+            )
+        };
         let node = || s.find_node(text).map(|n| n.record().id.to_string()).ok();
         let namespace = || {
             s.find_namespace(text, &sight)

@@ -54,10 +54,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
             return Err(sse::expired("the cluster was restored since"));
         }
         // This alone keeps an EventSource from asking again.
-        Some(at)
-            if at.next == Position::END
-                && (!follow || at.finished == now.finished && now.finished > 0) =>
-        {
+        Some(at) if at.next == Position::END && at.finished == now.finished && now.finished > 0 => {
             return Ok(answer::nothing());
         }
         _ => {}
@@ -72,6 +69,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         wanted: TaskState::ALL.iter().copied().filter(is_named).collect(),
         told: Told::default(),
         has_begun: false,
+        goes_on: follow || resumed.is_some(),
         follow,
         kind,
     };
@@ -111,6 +109,8 @@ struct Reader {
     told: Told,
     has_begun: bool,
     follow: bool,
+    /// Whether another pass may come after this one.
+    goes_on: bool,
     kind: &'static str,
 }
 
@@ -142,7 +142,7 @@ impl Reader {
     async fn all(&mut self, sink: &Sink) -> Result<(), Cut> {
         match self.kind {
             JSON => sink.send("[".into()).await?,
-            EVENTS => sink.send(": results follow\n\n".into()).await?,
+            EVENTS => sink.send(sse::position(&self.at.to_string())).await?,
             _ => {}
         }
         let mut changed = self.app.control.changed();
@@ -151,7 +151,7 @@ impl Reader {
             let began = Instant::now();
             self.pass(sink).await?;
             // It may have been retried during the pass.
-            if !self.follow
+            if !self.goes_on
                 || self.at.finished > 0
                     && self.at.finished == look(&self.app, self.at.job).await?.0.finished
             {
@@ -169,6 +169,7 @@ impl Reader {
                 () = next => {}
             }
             changed.mark_unchanged();
+            self.goes_on = self.follow;
             let (now, spec) = look(&self.app, self.at.job).await?;
             (self.at, self.spec) = (
                 Position {
@@ -237,7 +238,7 @@ impl Reader {
                     && self.told.has(&row.task)
                     && !is_aggregate(row.task.index)
             };
-            if !self.follow || count == BLOCK && rows.iter().all(is_done) {
+            if !self.goes_on || count == BLOCK && rows.iter().all(is_done) {
                 self.told.close(block);
             }
         }

@@ -113,19 +113,25 @@ async fn serve(app: Arc<App>, id: Id) {
     }
 }
 
-/// Of work that is removed by now it is not known, and a message too many is the lesser harm.
-fn has_labels(state: &State, hook: &WebhookRecord, event: &EventView) -> bool {
+/// Of work that is forgotten by now it is not known, and a message too many is the lesser harm.
+fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView) -> bool {
     let of = |id| {
         state
             .job(JobId(id))
             .map(|job| &job.spec().labels)
             .or_else(|| Some(&state.sandbox(SandboxId(id))?.spec.labels))
     };
-    message::subject_of(event).and_then(of).is_none_or(|own| {
-        hook.labels
-            .iter()
-            .all(|(key, value)| own.get(key) == Some(value))
-    })
+    message::subject_of(event)
+        .and_then(|id| {
+            of(id)
+                .cloned()
+                .or_else(|| Some(app.removed_jobs.get(id)?.labels))
+        })
+        .is_none_or(|own| {
+            hook.labels
+                .iter()
+                .all(|(key, value)| own.get(key) == Some(value))
+        })
 }
 
 async fn take_new(app: &App, hook: &WebhookRecord, progress: &mut WebhookProgress) -> Answered<()> {
@@ -137,7 +143,7 @@ async fn take_new(app: &App, hook: &WebhookRecord, progress: &mut WebhookProgres
             .await
             .map(|removed| removed.last);
         app.control
-            .read(|s| read.wanted.retain(|event| has_labels(s, hook, event)))
+            .read(|s| read.wanted.retain(|event| has_labels(app, s, hook, event)))
             .await;
         let new = gap
             .into_iter()

@@ -13,9 +13,8 @@ use crate::app::App;
 
 const PREFIX: &str = "whsec_";
 
-pub(super) fn new_secret(app: &App) -> String {
-    let key = [(); 2].map(|()| app.control.mint().1.to_le_bytes());
-    format!("{PREFIX}{}", STANDARD.encode(key.as_flattened()))
+pub(super) fn secret_of(key: &[u8]) -> String {
+    format!("{PREFIX}{}", STANDARD.encode(key))
 }
 
 pub(super) fn key_of(secret: &str) -> Option<Vec<u8>> {
@@ -73,7 +72,14 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
             false,
         ))
     };
-    let job = app.control.read(job).await;
+    let job = match app.control.read(job).await {
+        Some(job) => Some(
+            crate::jobs::with_cause(app, job.clone())
+                .await
+                .unwrap_or(job),
+        ),
+        None => subject_of(&event).and_then(|id| app.removed_jobs.get(id)),
+    };
     // With its time, since a restore gives numbers out again.
     let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
     // Chat services show it, and read markup in it; so it has nothing that a task has printed.

@@ -2,6 +2,7 @@
 
 mod delivery;
 mod message;
+mod removed;
 
 use axum::body::Body;
 use axum::http::Response;
@@ -9,6 +10,7 @@ pub(crate) use delivery::deliver;
 use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
 use prism_state::{Command, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
+pub(crate) use removed::RemovedJobs;
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -117,6 +119,12 @@ fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
         .iter()
         .map(|kind| events::check_kind(kind).map_err(|why| why.detail("field", "events")))
         .collect::<Answered<_>>()?;
+    if kinds == ["sweep"] {
+        return Err(wrong(
+            "events",
+            "sweeps end as jobs: name job or job.completed, or a kind such as sweep.extended",
+        ));
+    }
     match !kinds.is_empty()
         && kinds
             .iter()
@@ -184,49 +192,50 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         ));
     }
     let (events, allow_private) = (kinds(body.events)?, admit(app, ask, &body.url).await?);
-    let set = async {
-        let old = find(app, ask).await.ok();
-        let made = (old.is_none() && body.secret.is_none()).then(|| message::new_secret(app));
-        let sealed = match body.secret.as_ref().or(made.as_ref()) {
-            Some(secret) => {
-                let key = message::key_of(secret).ok_or_else(|| wrong("secret", "expected whsec_ and 24 to 64 bytes in base 64; one is made if it is left out"))?;
-                app.control
-                    .seal(&namespace, &message::sealed_as(&name), &key)
-                    .await?
-            }
-            None => old.map(|old| old.sealed).unwrap_or_default(),
-        };
-        let (ms, entropy) = app.control.mint();
-        let record = WebhookRecord {
-            namespace,
-            name,
-            id: Id::new(ms, entropy),
-            url: body.url,
-            events,
-            labels: body.labels.unwrap_or_default(),
-            sealed,
-            allow_private,
-            owner: ask
-                .caller
-                .as_ref()
-                .map(|by| by.name.clone())
-                .unwrap_or_default(),
-            updated: app.control.now(),
-            progress: Default::default(),
-        };
-        let sealed = record.sealed.clone();
-        app.propose(ask, Command::SetWebhook(Box::new(record)))
-            .await?;
-        let stored = find(app, ask).await?;
-        Ok(answer::line(&WebhookView {
-            secret: made.filter(|_| stored.sealed == sealed),
-            ..view(&stored)
-        }))
+
+    let sealed_as = message::sealed_as(&name);
+    let key = match (&body.secret, find(app, ask).await) {
+        (Some(secret), _) => message::key_of(secret).ok_or_else(|| {
+            wrong(
+                "secret",
+                "expected whsec_ and 24 to 64 bytes in base 64; one is made if it is left out",
+            )
+        })?,
+        (None, Ok(old)) => app
+            .control
+            .unseal(&namespace, &sealed_as, &old.sealed)
+            .await
+            .map_err(|why| wrong("secret", why))?,
+        (None, Err(_)) => [(); 2]
+            .map(|()| app.control.mint().1.to_le_bytes())
+            .concat(),
     };
-    Ok(answer::of(
-        "application/json",
-        app.replays.once(ask.key.as_ref(), set).await?,
-    ))
+    let sealed = app.control.seal(&namespace, &sealed_as, &key).await?;
+    let (ms, entropy) = app.control.mint();
+    let record = WebhookRecord {
+        namespace,
+        name,
+        id: Id::new(ms, entropy),
+        url: body.url,
+        events,
+        labels: body.labels.unwrap_or_default(),
+        sealed,
+        allow_private,
+        owner: ask
+            .caller
+            .as_ref()
+            .map(|by| by.name.clone())
+            .unwrap_or_default(),
+        updated: app.control.now(),
+        progress: Default::default(),
+    };
+
+    app.propose(ask, Command::SetWebhook(Box::new(record)))
+        .await?;
+    answer::json(&WebhookView {
+        secret: Some(message::secret_of(&key)),
+        ..view(&find(app, ask).await?)
+    })
 }
 
 pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {

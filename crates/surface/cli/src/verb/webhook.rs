@@ -20,7 +20,7 @@ Examples:
   prismctl webhook set alerts https://chat.example/hook --event job.failed
   prismctl webhook test ci")]
 pub enum WebhookCommand {
-    /// Make or replace one; prints the secret of a new one
+    /// Make or replace one; prints the secret that its messages are signed with
     Set {
         /// Its name
         name: String,
@@ -92,14 +92,10 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
                 view.events.join(", ")
             ));
             match (out.format, view.secret) {
-                (Format::Table, Some(secret)) => {
-                    out.note("its messages are signed with this secret, which is not shown again");
-                    out.print(&format!("{secret}\n"))?;
+                (Format::Table, Some(secret)) if body.secret.is_none() => {
+                    out.print(&format!("{secret}\n"))?
                 }
-                (Format::Table, None) if body.secret.is_none() => {
-                    out.note("its secret stays as it was")
-                }
-                (Format::Table, None) => {}
+                (Format::Table, _) => {}
                 _ => out.doc(&answer, Table::fields)?,
             }
         }

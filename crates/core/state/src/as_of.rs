@@ -1,0 +1,39 @@
+//! What a name meant earlier: names of jobs and sandboxes are used again.
+
+use prism_types::{Id, TimeMs};
+
+use crate::{KEY_MEMORY, Sight, State};
+
+impl State {
+    /// When a request was carried out under this key, if that is remembered.
+    pub fn key_used(&self, key: &str, now: TimeMs) -> Option<TimeMs> {
+        let known = self.keys.get(key).filter(|known| known.expires > now)?;
+        Some(TimeMs(known.expires.0.saturating_sub(KEY_MEMORY.0)))
+    }
+
+    /// The job that had a name then.
+    pub fn job_as_of(&self, name: &str, sight: &Sight, then: TimeMs) -> Option<Id> {
+        let namespace = &self.find_job(name, sight).ok()?.spec().namespace;
+        let mut named = self
+            .jobs()
+            .filter(|job| job.spec().name.as_str() == name && job.spec().namespace == *namespace);
+        Some(named.rfind(|job| job.record().created <= then)?.id().0)
+    }
+
+    /// The sandbox that had a name then.
+    pub fn sandbox_as_of(&self, name: &str, sight: &Sight, then: TimeMs) -> Option<Id> {
+        let now = &self
+            .find_sandbox(name, sight)
+            .ok()
+            .or_else(|| self.last_sandbox(name, sight))?
+            .spec;
+        let mut named = self.sandboxes().filter(|it| {
+            it.spec
+                .name
+                .as_ref()
+                .is_some_and(|own| own.as_str() == name)
+                && it.spec.namespace == now.namespace
+        });
+        Some(named.rfind(|it| it.created <= then)?.id.0)
+    }
+}

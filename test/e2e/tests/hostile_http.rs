@@ -130,7 +130,7 @@ const BODIES: &[(&str, &str)] = &[
     ("{\"job\": \"a\\u202eb\", \"command\": [\"x\"]}", "job"),
     ("{\"job\": tru}", "JSON value"),
     ("{\"job\": TRUE}", "JSON value"),
-    ("{\"sweep\": \"a\", \"command\": [\"x\"]}", "unknown field"),
+    ("{\"sweep\": \"a\", \"command\": [\"x\"]}", "/sweeps"),
     (
         "{\"job\": \"a\", \"command\": [\"x\"], \"array\": 1e5}",
         "array",
@@ -229,7 +229,7 @@ fn bodies_that_are_no_json_are_refused() {
         trial.refused("POST", "/api/v1/jobs", body.as_bytes(), 400, says);
     }
     for bytes in [
-        &b"\xff\xfe{\0}\0"[..],
+        &b"\xff\xfe{\0}"[..],
         b"{\"job\": \"\xc0\x80\"}",
         b"{\"job\": \"\xed\xa0\x80\"}",
         b"\x80",

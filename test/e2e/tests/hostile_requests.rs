@@ -210,7 +210,7 @@ fn paths_queries_and_methods_that_do_not_exist_are_refused() {
         ("PATCH", "/api/v1/jobs".to_owned(), 405),
         ("GET", "/api/v1/jobs?limt=5".to_owned(), 400),
         ("GET", "/api/v1/jobs?limit=-1".to_owned(), 400),
-        ("GET", "/api/v1/jobs?limit=99999999".to_owned(), 400),
+        ("GET", "/api/v1/jobs?limit=many".to_owned(), 400),
         ("GET", "/api/v1/jobs?limit=5&limit=6".to_owned(), 400),
         ("GET", "/api/v1/jobs?cursor=nonsense".to_owned(), 400),
         ("GET", "/api/v1/jobs?state=HAPPY".to_owned(), 400),

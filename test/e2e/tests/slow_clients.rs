@@ -70,14 +70,13 @@ fn slow_bodies_keep_nobody_out() {
         );
     }
     assert!(started.elapsed() < LIMIT);
-    // A large one is told to come again; those that wait for room are told so too.
+    // So is a large one read.
     let large = format!("{{\"job\": \"A\", \"x\": \"{}\"}}", "x".repeat(20 << 20));
     let answer = server
         .api()
         .try_send("POST", "/api/v1/jobs", &[], large.as_bytes());
     let status = answer.map_or(0, |a| a.status);
-    // Its connection may be closed before the answer was read, as most of the body was not.
-    assert!([0, 429].contains(&status), "{status}");
+    assert_eq!(status, 400);
     drop(slow);
     server.api().get("/health").expect(200);
     server.place.assert_no_panic();

@@ -502,6 +502,10 @@ NodeLabel,
     ImageGet,
     /// `GET /jobs/{id}/submission`
     JobSubmissionGet,
+    /// `GET /sweeps/{id}/submission`
+    SweepSubmissionGet,
+    /// `GET /sandboxes/{id}/entries`
+    FileEntries,
     /// `GET /webhooks`
     WebhookList,
     /// `GET /webhooks/{name}`

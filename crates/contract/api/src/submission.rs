@@ -193,7 +193,7 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
         }))},
         "outputs": {
             "type": ["string", "array", "object"], "items": {"type": "string"},
-            "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
+            "required": ["paths"], "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
             "description": "files, folders and patterns that are kept of each task's working directory",
         },
         "repeat": count("with so many seeds", 1, REPEAT_MAX),
@@ -318,7 +318,7 @@ fn sweep(defs: &mut Definitions) -> Value {
         "early_stop": object("when to give a beam up", &[], json!({
             "halving": halving, "hyperband": halving, "after": duration("time of each beam; what it has reached by then counts"),
         })),
-        "aggregate": {"oneOf": [aggregate, {"type": "string"}, {"type": "array", "items": {"type": "string"}}], "description": "runs over results.json"},
+        "aggregate": {"oneOf": [aggregate, {"type": "string"}], "description": "runs over results.json"},
     });
     if let Value::Object(more) = more {
         fields.extend(more);
@@ -339,5 +339,7 @@ fn sandbox(defs: &mut Definitions) -> Value {
         "timeout".to_owned(),
         duration("its lease of life; 1h unless said, 0 or null for ever"),
     );
+    // Generated clients send null in place of what has no default.
+    fields["timeout"]["default"] = json!("1h");
     object("a sandbox", &[], Value::Object(fields))
 }

@@ -272,9 +272,12 @@ post(
     ])
     .answers(json::<Vec<TaskView>>())
     .or(lines::<TaskView>()),
-    get(Op::JobSubmissionGet, "/api/v1/jobs/{id}/submission", Noun::Jobs, "the body that submits a job or sweep again, with all its tasks and files")
+    get(Op::JobSubmissionGet, "/api/v1/jobs/{id}/submission", Noun::Jobs, "the body that submits a job again, with all its tasks and files")
         .role(Role::Submitter)
-        .answers(Payload::AnyJson),
+        .answers(Payload::Spec("job")),
+    get(Op::SweepSubmissionGet, "/api/v1/sweeps/{id}/submission", Noun::Sweeps, "the body that submits a sweep again, with all its files")
+        .role(Role::Submitter)
+        .answers(Payload::Spec("sweep")),
     get(
         Op::JobLogs,
         "/api/v1/jobs/{id}/logs",
@@ -502,7 +505,8 @@ const ADMINISTRATION: &[Route] = &[
         "new",
         ParamKind::Flag,
         "`true`: only if there is none of that name; `false`: only if there is one",
-    ), param("merge", ParamKind::Flag, "what the body leaves out stays as it is, and null is no limit")])
+    ), param("merge", ParamKind::Flag, "what the body leaves out or has as null stays as it is"),
+        param("unlimited", ParamKind::Choices(&["cpu", "memory", "disk", "instances", "sandboxes"]), "with `merge`: limits to take away")])
     .takes(json::<Quota>())
     .optional()
     .answers(json::<NamespaceView>()),

@@ -128,6 +128,9 @@ pub struct HistoryRecord {
 }
 
 impl State {
+    /// After a restore events are numbered from the next multiple of this.
+    pub const RESTORE_STEP: u64 = 1_000_000_000;
+
     /// What was removed of the events that somebody sees, or of those of the namespace where they look.
     pub fn removed_events(&self, sight: &Sight) -> Option<RemovedEvents> {
         let is_seen = |namespace: &Option<Name>| match namespace {
@@ -176,6 +179,25 @@ impl State {
                     (name.as_ref(), *class, ring.range(own..)),
                 ]
             })
+    }
+
+    /// Leaves out the numbers that the cluster of a backup may have given out after it.
+    pub(crate) fn skip_event_numbers(&self) -> Vec<Change> {
+        let (mut meta, mut record) = (self.meta.clone(), self.history.clone());
+        for entry in self
+            .index
+            .events
+            .0
+            .values()
+            .flatten()
+            .filter(|entry| entry.seq >= meta.events_first)
+        {
+            record.checksum = record.checksum.wrapping_add(entry.checksum);
+        }
+        meta.events_next =
+            (meta.events_next / Self::RESTORE_STEP + 1).saturating_mul(Self::RESTORE_STEP);
+        meta.events_first = meta.events_next;
+        vec![Change::History(record), Change::Meta(meta)]
     }
 
     /// Removes what rings have no room for, and with `by_age` what is too old. `meta` is that of the decision.

@@ -195,10 +195,10 @@ impl State {
         }
         .ok_or_else(|| match self.last_sandbox(text, sight) {
             Some(over) if over.is_kept() => {
-let (state, why) = (over.state, &over.message);
-let text = format!("no sandbox {text:?} lives; the last of that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
-Rejection::new(Reason::NotFound, text)
-}
+                let (state, why) = (over.state, &over.message);
+                let text = format!("no sandbox {text:?} lives; the last of that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
+                Rejection::new(Reason::NotFound, text)
+            }
             Some(over) if over.is_deleted() => {
                 let (id, at) = (over.id, over.finished.unwrap_or(over.created).utc());
                 let text = format!("no sandbox {text:?} lives; the last of that name was removed on request at {at}, with its files: see prismctl events --subject {id}");
@@ -289,7 +289,7 @@ Rejection::new(Reason::NotFound, text)
         } else if sight.only.is_some() {
             let some: Vec<&str> = known().take(NAMED_MAX).map(Name::as_str).collect();
             message.push_str(&format!(
-                "; there is {}: name it with --namespace",
+                "; there is {}: name it with --namespace, or in the field namespace",
                 some.join(", ")
             ));
         } else {

@@ -56,6 +56,8 @@ pub struct WebhookProgress {
 pub struct Delivery {
     /// Number of its event.
     pub seq: u64,
+    /// Whether it only says that something up to that event is gone.
+    pub is_gap: bool,
     /// When it was taken from the log.
     pub since: TimeMs,
     /// Attempts that have failed.

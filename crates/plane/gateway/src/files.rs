@@ -48,21 +48,6 @@ pub(crate) fn absolute(path: &str) -> String {
     }
 }
 
-/// A late repeat under its key must not undo what was written since.
-async fn once(
-    app: &App,
-    ask: &Ask,
-    sandbox: prism_types::SandboxId,
-    work: impl Future<Output = Result<(), prism_types::Rejection>>,
-) -> Answered<()> {
-    let work = async {
-        app.on_node(ask, Subject::Sandbox(sandbox), work)
-            .await
-            .map(|()| bytes::Bytes::new())
-    };
-    app.replays.once(ask.key.as_ref(), work).await.map(drop)
-}
-
 pub(crate) async fn pack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let to = Endpoint::Pack(vec![path_of(ask)?]);
     Ok(Channel::open(&place(app, ask, false).await?, to)
@@ -91,9 +76,10 @@ pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         {
             rest = rest.slice(taken..);
         }
-        channel.close().await
+        // What went well of it stays, also when this fails.
+        Ok(channel.close().await)
     };
-    once(app, ask, place.id, work).await?;
+    app.on_node(ask, Subject::Sandbox(place.id), work).await??;
     answer::json(&Written {
         path,
         bytes: ask.body.len() as u64,
@@ -105,7 +91,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let place = place(app, ask, false).await?;
     let listed = if ask.query.flag("stat") {
         vec![place.node.file_stat(place.id, path.clone()).await?]
-    } else if ask.query.flag("list") {
+    } else if ask.query.flag("list") || ask.route.op == prism_api::Op::FileEntries {
         place.node.file_list(place.id, path.clone()).await?
     } else {
         let offset = ask.query.number("offset").unwrap_or(0);
@@ -170,7 +156,7 @@ pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
         let work = place
             .node
             .file_write(place.id, path.clone(), ask.body.clone(), mode);
-        once(app, &ask, place.id, work).await?;
+        app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
     }
     answer::json(&Written { path, bytes })
 }
@@ -179,6 +165,6 @@ pub(crate) async fn delete(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let path = path_of(ask)?;
     let place = place(app, ask, false).await?;
     let work = place.node.file_remove(place.id, path);
-    once(app, ask, place.id, work).await?;
+    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
     Ok(answer::nothing())
 }

@@ -76,6 +76,30 @@ impl Again {
         Ok((again.request(), Some(Box::new(again))))
     }
 
+    /// Takes the time that has passed off a read's `wait`.
+    pub(crate) fn shorten_wait(&mut self, passed: Duration) {
+        let Some(query) = self.head.uri.query().filter(|_| self.head.method.is_safe()) else {
+            return;
+        };
+        let rest = |pair: &str| {
+            Some(
+                prism_types::parse_duration(pair.strip_prefix("wait=")?)
+                    .ok()?
+                    .0
+                    .saturating_sub(passed.as_millis() as u64),
+            )
+        };
+        let pairs: Vec<_> = query
+            .split('&')
+            .map(|pair| {
+                rest(pair).map_or(pair.to_owned(), |ms| format!("wait={}", ms.div_ceil(1000)))
+            })
+            .collect();
+        if let Ok(uri) = format!("{}?{}", self.head.uri.path(), pairs.join("&")).parse() {
+            self.head.uri = uri;
+        }
+    }
+
     pub(crate) fn request(&self) -> Request<Body> {
         Request::from_parts(self.head.clone(), Body::from(self.body.clone()))
     }

@@ -4,19 +4,21 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use axum::http::request::Parts;
+use axum::body::Body;
+use axum::http::{HeaderValue, Response, header::ETAG, request::Parts};
 use bytes::Bytes;
-use prism_api::{KEY_MAX, Payload, Route};
+use prism_api::{KEY_MAX, Op, Payload, Route};
 use prism_control::Control;
-use prism_state::IdempotencyKey;
-use prism_types::{Name, Noun, Reason, TokenId};
+use prism_state::{IdempotencyKey, Reply};
+use prism_types::{Name, Noun, Outcome, Reason, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
-use crate::app::App;
+use crate::app::{App, to_the_end};
 use crate::ask::Ask;
 use crate::query::Query;
 use crate::refuse::{Answered, Refusal};
+use crate::{answer, conditions};
 
 /// Answers that are remembered.
 const REMEMBERED: usize = 8192;
@@ -94,13 +96,71 @@ pub(crate) async fn as_stored(
     }
 }
 
+/// Runs the handler of a request, unless that was done under its key.
+pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
+    use Op::*;
+    let Some(key) = ask.key.clone() else {
+        return conditions::serve(app, ask).await;
+    };
+    match ask.route.op {
+        // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
+        FilePut | FileDelete | ArchivePut | ExecSignal | ExecResize | SandboxSignal | SecretSet
+        | VolumePut | VolumeRemove | ImageRemove | SnapshotDelete | WebhookTest => {
+            return to_the_end(remembered(app.clone(), key, ask)).await;
+        }
+        ChannelOpen | ChannelClose => return remembered(app.clone(), key, ask).await,
+        _ => {}
+    }
+    let Ok(Some(first)) = app
+        .control
+        .read(|s| prism_state::answered(s, &key, app.control.now()))
+        .await
+    else {
+        return conditions::serve(app, ask).await;
+    };
+    keep_subject(app, &mut ask).await;
+    conditions::serve(app, ask).await.map_err(|mut refusal| {
+        if refusal.rejection.reason == Reason::NotFound {
+            refusal.rejection.outcome = Outcome::Applied;
+            refusal.rejection.message += "; this request was carried out under its key before";
+        }
+        match first {
+            Reply::JobCreated { id } => refusal.detail("id", id.to_string()),
+            Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
+            _ => refusal,
+        }
+    })
+}
+
+async fn remembered(app: Arc<App>, key: IdempotencyKey, ask: Ask) -> Answered<Response<Body>> {
+    let first = async {
+        let (head, body) = conditions::serve(&app, ask).await?.into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX)
+            .await
+            .unwrap_or_default();
+        Ok((body, head.headers.get(ETAG).cloned()))
+    };
+    let (body, tag) = app
+        .replays
+        .cell(&key)?
+        .get_or_try_init::<Refusal, _, _>(|| first)
+        .await?
+        .clone();
+    let mut answer = if body.is_empty() {
+        answer::nothing()
+    } else {
+        answer::of("application/json", body)
+    };
+    answer.headers_mut().extend(tag.map(|tag| (ETAG, tag)));
+    Ok(answer)
+}
+
 /// Has a repeat be about what its name meant the first time.
-pub(crate) async fn keep_subject(app: &App, ask: &mut Ask) {
+async fn keep_subject(app: &App, ask: &mut Ask) {
     let (Some(key), Ok(name)) = (&ask.key, ask.param("id")) else {
         return;
     };
     let first = |s: &prism_state::State| {
-        prism_state::answered(s, key, app.control.now()).ok()??;
         let then = s.key_used(&key.key, app.control.now())?;
         match ask.route.noun {
             Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &ask.sight(), then),
@@ -116,12 +176,10 @@ pub(crate) async fn keep_subject(app: &App, ask: &mut Ask) {
 /// Whether something was carried out under its key already.
 pub(crate) async fn is_repeat(app: &App, ask: &Ask) -> bool {
     let Some(key) = &ask.key else { return false };
-    app.replays.has(key)
-        || app
-            .control
-            .read(|s| prism_state::answered(s, key, app.control.now()))
-            .await
-            != Ok(None)
+    app.control
+        .read(|s| prism_state::answered(s, key, app.control.now()))
+        .await
+        != Ok(None)
 }
 
 /// The key of a submission as all tokens share it that submit to its namespace: a token is renewed, and two runners have one each.
@@ -168,7 +226,8 @@ fn without_times(body: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&job).ok()
 }
 
-type Remembered = Arc<OnceCell<Bytes>>;
+/// A body, and its `ETag`.
+type Remembered = Arc<OnceCell<(Bytes, Option<HeaderValue>)>>;
 
 /// Answers by key.
 #[derive(Debug, Default)]
@@ -197,17 +256,10 @@ impl Replays {
                 answer.len() <= ANSWER_MAX,
                 "only small answers are remembered"
             );
-            Ok(answer)
+            Ok((answer, None))
         })
         .await
-        .cloned()
-    }
-
-    fn has(&self, key: &IdempotencyKey) -> bool {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.by_key
-            .get(&key.key)
-            .is_some_and(|(_, cell)| cell.initialized())
+        .map(|(body, _)| body.clone())
     }
 
     fn cell(&self, key: &IdempotencyKey) -> Answered<Remembered> {

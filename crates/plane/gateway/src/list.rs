@@ -121,7 +121,15 @@ pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
 
 /// Not the selectors of other tools: `a!=b`, `a==b`, `a in (b)`.
 fn is_label(key: &str, value: &str) -> bool {
-    !key.is_empty() && !key.contains(['!', ' ', ',', '<', '>', '~', '"']) && !value.starts_with('=')
+    let is_selector = |part: &str| {
+        part.split_once('=').is_some_and(|(other, value)| {
+            other == key || other.ends_with('!') || value.starts_with('=')
+        })
+    };
+    !value.split(',').skip(1).any(is_selector)
+        && !key.is_empty()
+        && !key.contains(['!', ' ', ',', '<', '>', '~', '"'])
+        && !value.starts_with('=')
 }
 
 /// `NAME_after` and `NAME_before`; the first belongs to it, the second to the next.
@@ -162,9 +170,11 @@ impl Filter {
             .query
             .every("label")
             .map(|text| match text.split_once('=') {
-                Some((key, value)) if is_label(key, value) => Ok((key.to_owned(), value.to_owned())),
+                Some((key, value)) if is_label(key, value) => {
+                    Ok((key.to_owned(), value.to_owned()))
+                }
                 _ => Err(Refusal::invalid(format!(
-                    "query parameter label is {:?}; expected key=value, and the parameter once for each label",
+                    "query parameter label is {:?}; expected key=value, once for each key",
                     text.chars().take(40).collect::<String>()
                 ))
                 .detail("field", "label")),

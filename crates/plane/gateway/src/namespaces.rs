@@ -149,17 +149,25 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
         .read(|s| s.namespace(&name).map(|known| known.quota))
         .await;
     let mut quota = old.filter(|_| ask.query.flag("merge")).unwrap_or_default();
-    if !ask.body.is_empty() {
-        let (body, fields): (prism_api::Quota, serde_json::Map<_, _>) = (ask.json()?, ask.json()?);
-        for field in fields.keys() {
-            match field.as_str() {
-                "cpu" => quota.cpu = body.cpu,
-                "memory" => quota.memory = body.memory,
-                "disk" => quota.disk = body.disk,
-                "instances" => quota.instances = body.instances,
-                _ => quota.sandboxes = body.sandboxes,
-            }
+    for field in ask.query.words("unlimited") {
+        match field {
+            "cpu" => quota.cpu = None,
+            "memory" => quota.memory = None,
+            "disk" => quota.disk = None,
+            "instances" => quota.instances = None,
+            _ => quota.sandboxes = None,
         }
+    }
+    // Generated clients send null for what was left out.
+    if !ask.body.is_empty() {
+        let body: prism_api::Quota = ask.json()?;
+        quota = Quota {
+            cpu: body.cpu.or(quota.cpu),
+            memory: body.memory.or(quota.memory),
+            disk: body.disk.or(quota.disk),
+            instances: body.instances.or(quota.instances),
+            sandboxes: body.sandboxes.or(quota.sandboxes),
+        };
     }
     let new = ask.query.given("new");
     let command = Command::PutNamespace {

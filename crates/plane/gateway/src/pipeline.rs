@@ -25,9 +25,7 @@ use crate::heartbeat::Heartbeat;
 use crate::query::Query;
 use crate::refuse::{Answered, Refusal};
 use crate::server::Peer;
-use crate::{
-    answer, auth, body, conditions, connections, desk, forward, health, idempotency, list, watch,
-};
+use crate::{answer, auth, body, connections, desk, forward, health, idempotency, list, watch};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Where the connection of a request came from that is handed on.
@@ -241,7 +239,8 @@ async fn hand_on(
     }
     let (mut request, mut again) = Again::hold(route, request).await?;
     let mut leader = leader;
-    let end = Instant::now() + HAND_ON;
+    let began = Instant::now();
+    let (mut sent, mut end) = (began, began + HAND_ON);
     loop {
         let lost = match desk
             .forwarder
@@ -254,7 +253,11 @@ async fn hand_on(
         if route.changes() && matches!(lost, Lost::Unknown(..)) {
             effect.mark();
         }
-        let held = match lost {
+        // A wait may be older than that when its leader is lost.
+        if !route.changes() && matches!(lost, Lost::Unknown(..)) && end == began + HAND_ON {
+            end = Instant::now() + HAND_ON;
+        }
+        let mut held = match lost {
             Lost::Unsent(_, Some(held)) => held,
             Lost::Unknown(_, Some(held)) if Instant::now() < end => held,
             lost => return Err(forward::refusal(lost)),
@@ -262,6 +265,7 @@ async fn hand_on(
         if Instant::now() > end {
             return Err(desk.nobody());
         }
+        held.shorten_wait(std::mem::replace(&mut sent, Instant::now()).elapsed());
         tokio::time::sleep(HAND_ON_PAUSE).await;
         match desk.place().await? {
             Place::There(next) => leader = next,
@@ -311,7 +315,7 @@ async fn serve(
         }
         _ => (None, None),
     };
-    let mut ask = Ask {
+    let ask = Ask {
         route,
         params,
         query,
@@ -328,10 +332,10 @@ async fn serve(
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         ask.no_body()?;
     }
-    idempotency::keep_subject(app, &mut ask).await;
+
     let place = watch::place(app, &ask)?;
     list::refuse_unmatchable(app, &ask).await?;
-    let answer = conditions::serve(app, ask).await?;
+    let answer = idempotency::serve(app, ask).await?;
     let answer = answer.map(|body| connections::holding(body, place));
     let answer = match &caller {
         Some(caller) => watch::while_good(app, caller, answer),

@@ -29,7 +29,12 @@ impl Query {
         for pair in text.split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name)?;
-            let param = known(route, name.strip_suffix("[]").unwrap_or(&name))?;
+            let param = known(
+                route,
+                name.strip_suffix("[]")
+                    .filter(|name| ["state", "label", "kind"].contains(name))
+                    .unwrap_or(&name),
+            )?;
             let value = decode(value)?;
             // The first turn of a loop has none.
             if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
@@ -149,6 +154,7 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
 fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
     let shown: String = value.chars().take(40).collect();
     match param.kind {
+ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
         ParamKind::Time => moment(&value).map(|ms| ms.to_string()).ok_or_else(|| {
             wrong(
                 param.name,
@@ -190,7 +196,6 @@ fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
                 .map(|word| chosen(param, words, word.trim()));
             Ok(all.collect::<Answered<Vec<_>>>()?.join(","))
         }
-        _ if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
         ParamKind::Text | ParamKind::Texts => Ok(value),
     }
 }

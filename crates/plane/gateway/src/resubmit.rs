@@ -18,15 +18,32 @@ use crate::{answer, submit};
 const SPEC_MAX: usize = 1 << 20;
 const WHOLE: &str = "GET /api/v1/jobs/ID/submission has a job whole, in the form that is written";
 
-/// `GET /jobs/{id}/submission`
+/// `GET /jobs/{id}/submission`, and that of a sweep.
 pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
+    let (text, of_sweep) = (
+        ask.param("id")?,
+        ask.route.op == prism_api::Op::SweepSubmissionGet,
+    );
     let spec = app
         .control
-        .read(|s| s.find_job(text, &ask.sight()).map(|job| job.spec().clone()))
+        .read(|s| crate::jobs::find(s, text, &ask.sight(), of_sweep).map(|job| job.spec().clone()))
         .await?;
+    if spec.sweep().is_some() && !of_sweep {
+        return Err(Refusal::invalid(format!(
+            "{text} is a sweep; see GET /api/v1/sweeps/{text}/submission"
+        )));
+    }
     let _turn = app.reader.lock().await;
-    answer::json(&with_files(app, (*spec).clone()).await?.to_wire())
+    let mut body = with_files(app, (*spec).clone()).await?.to_wire();
+    let tasks = body
+        .get_mut("tasks")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
+    tasks
+        .filter_map(Value::as_object_mut)
+        .for_each(|task| task.retain(|_, value| !value.is_null()));
+    answer::json(&body)
 }
 
 async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
@@ -104,7 +121,10 @@ pub(crate) async fn read(
         Err(refusal) => (refusal, json()),
     };
     if kind == WireKind::Job && sent["sweep"].is_string() && sent["job"].is_null() {
-        return submit::read(WireKind::Sweep, kept).await;
+        return Err(
+            Refusal::invalid("this is a sweep, not a job: send it to POST /api/v1/sweeps")
+                .detail("field", "sweep"),
+        );
     }
     if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
         return Err(refusal);

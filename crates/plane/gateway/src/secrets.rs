@@ -72,18 +72,12 @@ pub(crate) async fn set(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     };
     let view = view(&secret);
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
-    let set = async {
-        ask.effect.record(
-            app.control
-                .propose_for(Command::SetSecret(secret), None, ask.origin())
-                .await,
-        )?;
-        Ok(answer::line(&view))
-    };
-    Ok(answer::of(
-        "application/json",
-        app.replays.once(ask.key.as_ref(), set).await?,
-    ))
+    ask.effect.record(
+        app.control
+            .propose_for(Command::SetSecret(secret), None, ask.origin())
+            .await,
+    )?;
+    answer::json(&view)
 }
 
 pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {

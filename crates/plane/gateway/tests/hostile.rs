@@ -125,7 +125,7 @@ const TARGETS: &[(&str, &str, u16, &str)] = &[
     ("PATCH", "/api/v1/sandboxes/x", 405, "DELETE"),
     ("GET", "/api/v1/jobs?limt=5", 400, "limit"),
     ("GET", "/api/v1/jobs?limit=0", 400, "limit"),
-    ("GET", "/api/v1/jobs?limit=1001", 400, "1000"),
+    ("GET", "/api/v1/jobs?limit=1e3", 400, "1000"),
     ("GET", "/api/v1/jobs?limit=-1", 400, "limit"),
     ("GET", "/api/v1/jobs?limit=%2B5", 400, "limit"),
     (

@@ -207,7 +207,7 @@ async fn execs_are_signalled_resized_and_listed() {
         .json();
     assert_eq!(
         (page["items"].as_array().unwrap().len(), &page["next"]),
-        (2, &json!("e.2"))
+        (2, &json!("e.1.e2"))
     );
     server
         .ask(Request::get(&at("execs/none")).token(&token))

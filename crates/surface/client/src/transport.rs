@@ -531,6 +531,12 @@ impl Client {
     /// Reads an error body; also whether to try again.
     async fn refusal(&self, response: Response<Incoming>, call: &Call) -> (ClientError, bool) {
         let status = response.status().as_u16();
+        if let Some(to) = response.headers().get("location") {
+            return (
+                self.protocol(format!("status {status}, a redirect to {to:?}")),
+                false,
+            );
+        }
         let is_invited = response.headers().contains_key("retry-after");
         let body = match Limited::new(response.into_body(), 1 << 20).collect().await {
             Ok(body) => body.to_bytes(),

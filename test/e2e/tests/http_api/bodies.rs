@@ -120,3 +120,26 @@ fn the_tag_of_a_link_changes_with_its_file() {
 inside 'echo >> a'; answers 200 'sandboxes/box/files?path=d/link' -H "if-none-match: $(header etag)""#,
     );
 }
+
+#[test]
+fn what_is_done_on_a_node_is_done_once_under_its_key() {
+    bash(
+        r#"box; answers 200 sandboxes/box/exec -d '{"id": "a", "argv": ["sleep", 600]}'
+for _ in 1 2; do
+    answers 204 sandboxes/box/execs/a/signal -H 'idempotency-key: signal' -d '{"signal": 9}'; answers 200 'sandboxes/box/execs/a?wait=5m'
+    ask sandboxes/box/channels -f -H 'idempotency-key: channel' -d '{"listen": 7000}' | jq .id >> channels
+done
+same "$(uniq channels | wc -l)" 1
+again() { answers $1 jobs -H 'idempotency-key: job' -d '{"job": "it", "command": "true"}'; }
+again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .outcome answer)" applied"#,
+    );
+}
+
+#[test]
+fn an_archive_that_fails_in_part_does_not_say_that_nothing_was_changed() {
+    bash(
+        r#"box; inside 'mkdir -p b/c'; touch a b
+same "$(tar c a b | ask 'sandboxes/box/archive?path=.' -T - | jq -r .outcome)" unknown
+same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
+    );
+}

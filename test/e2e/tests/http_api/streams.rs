@@ -149,3 +149,15 @@ ask 'jobs/it/logs?follow=true' --compressed -D early > log & soon grep -i 'x-att
 answers 200 jobs/before/cancel -X POST; wait $!; same "$(< log)" late"#,
     );
 }
+
+#[test]
+fn an_event_that_a_restore_has_lost_is_not_gone_on_from() {
+    bash(
+        r#"newest() { ask 'events?order=desc&limit=1' | jq '.items[0].seq'; }
+kept=$(newest); prismctl backup copy; job lost true; over lost; lost=$(newest)
+XDG_DATA_HOME=$PWD/new restart TERM; prismctl restore copy; token=$(prismctl token create again --role admin)
+for _ in 1 2 3; do job it true; done
+answers 410 "events?since=$lost"; ask "events?since=$(jq .details.since answer)" | grep cluster.restored
+answers 200 "events?since=$kept"; prismctl events --verify; ask 'events?order=desc' | grep cluster.created"#,
+    );
+}

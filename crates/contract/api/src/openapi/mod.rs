@@ -99,7 +99,9 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         if let Some(json) = content.get_mut("application/json") {
             json["example"] = requests::example(route.op);
         }
-        operation["requestBody"] = json!({"required": !route.request_optional, "content": content});
+        // Generated clients can send empty bytes, but not none.
+        let is_required = !route.request_optional || matches!(route.request, Payload::Raw);
+        operation["requestBody"] = json!({"required": is_required, "content": content});
     }
     operation
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// The keywords that belong to one type of several.
 const OWN: [(&str, &[&str]); 2] = [
     ("array", &["items", "minItems", "maxItems"]),
-    ("object", &["properties"]),
+    ("object", &["properties", "required"]),
 ];
 
 /// Numbers get their width, which is 32 bits unless said, and a list of types becomes `oneOf`.

@@ -20,10 +20,7 @@ k2D5z/7XupLVAM9OJ6SFXA==
 const SCALARS: &[(&str, &[&str])] = &[
     ("CaIssue", &["expires_in"]),
     ("DrainBody", &["deadline"]),
-    (
-        "ExecBody",
-        &["timeout", "argv/items", "env/additionalProperties"],
-    ),
+    ("ExecBody", &["timeout", "env/additionalProperties"]),
     (
         "JoinTokenCreate",
         &["expires_in", "labels/additionalProperties"],

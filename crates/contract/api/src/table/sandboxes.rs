@@ -205,6 +205,15 @@ pub(super) const ROUTES: &[Route] = &[
     ])
     .answers(Payload::Raw)
     .or(json::<FileList>()),
+    get(
+        Op::FileEntries,
+        "/api/v1/sandboxes/{id}/entries",
+        Noun::Sandboxes,
+        "the entries of a directory",
+    )
+    .role(Role::Submitter)
+    .query(&[WITHIN, PATH])
+    .answers(json::<FileList>()),
     row(
         Method::Put,
         Op::FilePut,

@@ -11,6 +11,7 @@ const KNOWN: &[&str] = &[
     "anyOf",
     "oneOf",
     "not",
+    "default",
     "if",
     "then",
     "maxProperties",

@@ -147,6 +147,7 @@ pub fn restore(
         ended: 0,
     };
     work.events(events, own);
+    work.take(work.state.skip_event_numbers());
     work.leave_nodes(of);
     work.become_of(own)?;
     work.tell(of, origin);

@@ -66,7 +66,15 @@ pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Re
         named: names != "none",
         unnamed: names != "kind",
     };
-    stream::answer(app, EVENTS, move |sink| follower.send(from, sink))
+    // With an id from the start, a client that has had no event yet goes on from the right place too.
+    let has_place = ask.last_event_id().is_some() || ask.query.text("since").is_some();
+    let position = if has_place {
+        "\n".into()
+    } else {
+        follower.position(from.saturating_sub(1))
+    };
+    let hello = [b": events follow\n", &*position].concat();
+    stream::answer(app, EVENTS, move |sink| follower.send(hello, from, sink))
 }
 
 struct Follower {
@@ -88,12 +96,10 @@ impl Follower {
         }
     }
 
-    async fn send(self, mut from: u64, sink: Sink) {
+    async fn send(self, mut text: Vec<u8>, mut from: u64, sink: Sink) {
         let app = &self.app;
         let mut changed = app.control.changed();
-        // With an id from the start, a client that has had no event yet goes on from the right place too.
         let mut told = from.saturating_sub(1);
-        let mut text = [b": events follow\n", &*self.position(told)].concat();
         let mut whole_from = 0;
         loop {
             changed.mark_unchanged();

@@ -245,25 +245,32 @@ pub(crate) async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> A
     })
 }
 
-/// A restore sets the numbers back: whoever goes on from a later one would be told nothing until they have caught up.
-fn has_happened(state: &State, number: u64) -> Answered<()> {
-    let next = state.meta().events_next;
-    match state.retention().map(|record| record.restored) {
-        Some(at) if at.0 > 0 && number >= next => {
-            let why = format!(
-                "there is no event {number} yet: this cluster was restored from a backup at {}, and numbers its events on from the backup's last; go on from the event of kind cluster.restored",
-                at.utc()
-            );
-            Err(Refusal::invalid(why).detail("field", "since"))
-        }
-        _ if number >= next && number > 0 => {
-            let why = format!(
-                "there is no event {number} yet: it is of another cluster, or a time, which created_after takes"
-            );
-            Err(Refusal::invalid(why).detail("field", "since"))
-        }
-        _ => Ok(()),
-    }
+/// Whoever goes on from a number that this log has not given out would miss events in silence.
+async fn has_happened(app: &App, number: u64) -> Answered<()> {
+    let next = app.control.read(|s| s.meta().events_next).await;
+    let restored = next - next % State::RESTORE_STEP;
+    let refusal = if number >= next.max(1) {
+        Refusal::invalid(format!(
+            "there is no event {number} yet: it is of another cluster, or a time, which created_after takes"
+        ))
+    } else if number > 0
+        && number + 1 < restored
+        && app
+            .control
+            .store()
+            .get(event_key(number).as_bytes(), None)
+            .await?
+            .is_none()
+    {
+        let why = format!(
+            "this cluster was restored from a backup, and has no event {number}: read the state of what you wait for anew, and go on from {}",
+            restored - 1
+        );
+        Refusal::new(Reason::Expired, why).detail("since", restored - 1)
+    } else {
+        return Ok(());
+    };
+    Err(refusal.detail("field", "since"))
 }
 
 /// More than `limit` of the events in a range if there are so many, oldest first.
@@ -320,7 +327,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         wanted.subject = Some(named(app, ask, text).await?);
     }
     if let Some(since) = since {
-        app.control.read(|s| has_happened(s, since)).await?;
+        has_happened(app, since).await?;
     }
     let is_backwards = ask.query.text("order") == Some("desc");
     let end = app.control.read(|s| s.meta().events_next).await;

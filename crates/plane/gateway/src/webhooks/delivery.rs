@@ -113,43 +113,59 @@ async fn serve(app: Arc<App>, id: Id) {
     }
 }
 
-/// Of work that is forgotten by now it is not known, and a message too many is the lesser harm.
-fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView) -> bool {
+/// `None` of work that is forgotten by now.
+fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView) -> Option<bool> {
+    let Some(id) = message::subject_of(event).filter(|_| !hook.labels.is_empty()) else {
+        return Some(true);
+    };
     let of = |id| {
         state
             .job(JobId(id))
             .map(|job| &job.spec().labels)
             .or_else(|| Some(&state.sandbox(SandboxId(id))?.spec.labels))
     };
-    message::subject_of(event)
-        .and_then(|id| {
-            of(id)
-                .cloned()
-                .or_else(|| Some(app.removed_jobs.get(id)?.labels))
-        })
-        .is_none_or(|own| {
-            hook.labels
-                .iter()
-                .all(|(key, value)| own.get(key) == Some(value))
-        })
+    let own = of(id)
+        .cloned()
+        .or_else(|| Some(app.removed_jobs.get(id)?.labels));
+    let has_all = own.map(|own| {
+        hook.labels
+            .iter()
+            .all(|(key, value)| own.get(key) == Some(value))
+    });
+    has_all.or(event.kind.ends_with("removed").then_some(false))
 }
 
 async fn take_new(app: &App, hook: &WebhookRecord, progress: &mut WebhookProgress) -> Answered<()> {
     let wanted = Wanted::in_namespace(&hook.namespace, hook.events.clone());
     let due = app.control.now().max(progress.quiet_until);
     while let room @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
-        let mut read = events::read(app, &wanted, progress.next, room).await?;
+        let read = events::read(app, &wanted, progress.next, room).await?;
         let gap = events::gap(app, &wanted, progress.next.max(progress.gap + 1))
             .await
             .map(|removed| removed.last);
-        app.control
-            .read(|s| read.wanted.retain(|event| has_labels(app, s, hook, event)))
+        let judged: Vec<_> = app
+            .control
+            .read(|s| {
+                read.wanted
+                    .iter()
+                    .map(|event| (event.seq, has_labels(app, s, hook, event)))
+                    .collect()
+            })
             .await;
+        let with = |verdict| {
+            judged
+                .iter()
+                .filter(move |(_, has)| *has == verdict)
+                .map(|(seq, _)| *seq)
+        };
         let new = gap
+            .max(with(None).max())
+            .map(|seq| (seq, true))
             .into_iter()
-            .chain(read.wanted.iter().map(|event| event.seq));
-        progress.pending.extend(new.map(|seq| Delivery {
+            .chain(with(Some(true)).map(|seq| (seq, false)));
+        progress.pending.extend(new.map(|(seq, is_gap)| Delivery {
             seq,
+            is_gap,
             since: due,
             failures: 0,
             due,
@@ -178,6 +194,7 @@ async fn attempt(
         at,
         Delivery {
             seq,
+            is_gap,
             since,
             failures,
             ..
@@ -196,7 +213,7 @@ async fn attempt(
     .wanted
     .pop();
     let event = found
-        .filter(|event| event.seq == seq)
+        .filter(|event| event.seq == seq && !is_gap)
         .unwrap_or_else(|| events::removed_event(seq, seq, since));
     let is_old = app.control.now().since(event.at) >= GIVE_UP.0;
     let Err(failure) = message::send(app, hook, event).await else {
@@ -210,6 +227,7 @@ async fn attempt(
     let pause = Millis(1000 << failures.min(20)).min(PAUSE_MAX);
     progress.pending[at] = Delivery {
         seq,
+        is_gap,
         since,
         failures: failures + 1,
         due: now.after(pause),

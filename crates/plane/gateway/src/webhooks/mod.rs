@@ -205,7 +205,12 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .control
             .unseal(&namespace, &sealed_as, &old.sealed)
             .await
-            .map_err(|why| wrong("secret", why))?,
+            .map_err(|why| {
+                wrong(
+                    "secret",
+                    format!("{why}, in this field or with --secret-file"),
+                )
+            })?,
         (None, Err(_)) => [(); 2]
             .map(|()| app.control.mint().1.to_le_bytes())
             .concat(),

@@ -229,12 +229,6 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
         ("instances", quota.instances.is_some()),
         ("sandboxes", quota.sandboxes.is_some()),
     ];
-    let all = serde_json::json!(quota.over(UNLIMITED));
-    let body: Value = said
-        .iter()
-        .filter(|(_, is_said)| *is_said)
-        .map(|(field, _)| (*field, all[field].clone()))
-        .collect();
     let known = server
         .ask(Ask::new(Op::NamespaceGet).at(name.as_str()))
         .await?;
@@ -242,7 +236,12 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
         .at(name.as_str())
         .query("new", false)
         .query("merge", true);
-    match server.ask(ask.bytes(body.to_string().into())).await {
+    // Each that is said is taken away, and set again unless it is none.
+    let ask = said
+        .iter()
+        .filter(|(_, is_said)| *is_said)
+        .fold(ask, |ask, (field, _)| ask.query("unlimited", field));
+    match server.ask(ask.json(&quota.over(UNLIMITED))).await {
         // A server of an earlier release takes only the whole.
         Err(e) if e.message().contains("unknown query parameter") => {
             put(server, name, &quota.over(typed(&known["quota"])?), false).await

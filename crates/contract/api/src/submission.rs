@@ -311,6 +311,7 @@ fn sweep(defs: &mut Definitions) -> Value {
         "sweep": name("its name"),
         "runners": {"type": "object", "additionalProperties": program, "maxProperties": RUNNERS_MAX, "description": "runners by name"},
         "space": {"type": "object", "additionalProperties": dimension(), "maxProperties": PARAMETERS_MAX, "description": "parameters by name"},
+        "parameters": {"type": "array", "items": {"type": "string"}, "maxItems": PARAMETERS_MAX, "description": "the order of space, by which points are numbered and drawn; that of its keys unless said"},
         "search": {"oneOf": [{"type": "string", "pattern": "^grid$"}, search()]},
         "budget": duration("time of the whole, after which it finishes with what it has"),
         "checkpoints": text("one of volumes, as beams see it, in which each has a place for its checkpoint"),
@@ -337,9 +338,8 @@ fn sandbox(defs: &mut Definitions) -> Value {
     fields.insert("snapshot".to_owned(), text("snapshot to start from"));
     fields.insert(
         "timeout".to_owned(),
-        duration("its lease of life; 1h unless said, 0 or null for ever"),
+        // Not one that may be null, which generated clients send for what was left out.
+        text("its lease of life, such as 30m; 1h unless said, 0 for ever"),
     );
-    // Generated clients send null in place of what has no default.
-    fields["timeout"]["default"] = json!("1h");
     object("a sandbox", &[], Value::Object(fields))
 }

@@ -64,7 +64,7 @@ fn sweeps() -> Vec<Value> {
     let space = json!({"lr": {"log_uniform": [0.001, 1.0]}, "n": {"choice": [1, "two"]}, "k": {"range": [1, 5, 2]},
         "u": {"uniform": [0.0, 1.0]}, "l": [1, 2]});
     let rest = json!({
-        "space": space, "search": {"random": 4, "seed": 1}, "objective": {"maximize": "acc"},
+        "space": space, "parameters": ["n"], "search": {"random": 4, "seed": 1}, "objective": {"maximize": "acc"},
         "early_stop": {"halving": {"metric": "acc", "rounds": 2}}, "aggregate": {"command": ["cat"]},
         "budget": "1h", "volumes": [{"path": "/saved"}], "checkpoints": "saved",
     });

@@ -119,12 +119,12 @@ pub fn parse_duration(s: &str) -> Result<Millis, String> {
         .ok_or_else(bad)
 }
 
-/// Reads `90`, `90s` and `1h30m`, the larger unit first.
+/// Reads `90`, `1.5s` and `1h30m`, the larger unit first.
 fn with_units(s: &str) -> Option<Millis> {
     let (mut rest, mut total, mut before) = (s, 0_u64, u64::MAX);
     loop {
         let (digits, after) = rest.split_at(
-            rest.find(|c: char| !c.is_ascii_digit())
+            rest.find(|c: char| !c.is_ascii_digit() && c != '.')
                 .unwrap_or(rest.len()),
         );
         let (unit, after) = after.split_at(
@@ -141,8 +141,17 @@ fn with_units(s: &str) -> Option<Millis> {
             "d" => 86_400_000,
             _ => return None,
         };
-        let count: u64 = digits.parse().ok().filter(|_| unit < before)?;
-        total = total.checked_add(count.checked_mul(unit)?)?;
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
+        let count: u64 = whole
+            .parse()
+            .ok()
+            .filter(|_| unit < before && fraction.len() <= 24)?;
+        // Up, since 0 is no limit.
+        let part = (fraction.parse::<u128>().ok()? * u128::from(unit))
+            .div_ceil(10_u128.pow(fraction.len() as u32));
+        total = total
+            .checked_add(count.checked_mul(unit)?)?
+            .checked_add(u64::try_from(part).ok()?)?;
         if after.is_empty() {
             return Some(Millis(total));
         }
@@ -188,7 +197,7 @@ mod tests {
             "30m1h",
             "m",
             "-1s",
-            "1.5s",
+            "1.5.s",
             "1w",
             "99999999999999999999s",
             "400000d",

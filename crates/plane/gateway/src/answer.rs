@@ -42,7 +42,28 @@ pub(crate) fn nothing() -> Response<Body> {
 
 /// One line of JSON.
 pub(crate) fn line(value: &impl Serialize) -> Bytes {
-    let mut bytes = serde_json::to_vec(value).unwrap_or_default();
-    bytes.push(b'\n');
-    bytes.into()
+    one_line(serde_json::to_string(value).unwrap_or_default()).into()
+}
+
+/// JSON with its line end, and without the characters at which Python ends a line too.
+pub(crate) fn one_line(mut json: String) -> String {
+    for end in ['\u{85}', '\u{2028}', '\u{2029}'] {
+        if json.contains(end) {
+            json = json.replace(end, &format!("\\u{:04x}", u32::from(end)));
+        }
+    }
+    json + "\n"
+}
+
+/// A page of items that are JSON already, and may have numbers that 64 bits do not hold.
+pub(crate) fn page_of_texts(
+    items: impl Iterator<Item = String>,
+    next: Option<String>,
+) -> Answered<Response<Body>> {
+    let items = items
+        .map(serde_json::value::RawValue::from_string)
+        .collect::<Result<Vec<_>, _>>();
+    let items =
+        items.map_err(|why| Refusal::new(prism_types::Reason::Internal, why.to_string()))?;
+    json(&prism_api::Page { items, next })
 }

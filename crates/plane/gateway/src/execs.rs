@@ -22,8 +22,8 @@ use crate::stream::{self, Gone, Sink};
 use crate::tap::Tap;
 use crate::{answer, list, output};
 
-/// Bytes of output in one event.
-const CHUNK: usize = 32 << 10;
+/// Bytes of output in one event: escaped they stay below 64 KiB, the longest line of Go's scanner.
+pub(crate) const CHUNK: usize = 10 << 10;
 /// Longest time that a node holds an empty answer back.
 const WAIT: Duration = Duration::from_secs(20);
 /// No program's buffer for output is smaller.

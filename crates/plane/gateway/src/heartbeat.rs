@@ -142,7 +142,12 @@ fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
         true => Ok(answer.into_body().into_data_stream()),
         false => Err(axum::Error::new(answer.status().to_string())),
     });
-    answer::of(JSON, Body::from_stream(body.into_stream().try_flatten()))
+    // A proxy that compresses holds the head back until there is a byte.
+    let space = futures::stream::iter([Ok(Bytes::from_static(b" "))]);
+    answer::of(
+        JSON,
+        Body::from_stream(space.chain(body.into_stream().try_flatten())),
+    )
 }
 
 struct Beating {
@@ -173,7 +178,9 @@ impl Beating {
                 return Err(why.into());
             }
             Ok(Some(Ok(piece))) => {
-                this.is_between = piece.last().map_or(this.is_between, |last| *last == b'\n');
+                this.is_between = piece
+                    .last()
+                    .map_or(this.is_between, |last| *last == b'\n' || piece == " ");
                 piece
             }
             Err(_) if this.is_between => Bytes::from_static(this.sign),

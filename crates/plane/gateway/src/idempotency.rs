@@ -125,7 +125,6 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
             refusal.rejection.message += "; this request was carried out under its key before";
         }
         match first {
-            Reply::JobCreated { id } => refusal.detail("id", id.to_string()),
             Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
             _ => refusal,
         }

@@ -143,6 +143,11 @@ impl Period {
             [Some(from), Some(to)] if from > to => Err(Refusal::invalid(format!(
                 "{name}_after is later than {name}_before, so nothing can match"
             ))),
+            [Some(from), Some(to)] if from == to && from % prism_types::Millis::DAY.0 == 0 => {
+                Err(Refusal::invalid(format!(
+                    "{name}_before leaves its own day out, so nothing can match: give the next date"
+                )))
+            }
             [from, to] => Ok(Self(Some(from.unwrap_or(0)..to.unwrap_or(u64::MAX)))),
         }
     }
@@ -208,8 +213,11 @@ impl Filter {
 
     /// Whether a thing without a namespace is wanted.
     pub(crate) fn takes_labels(&self, labels: &Labels) -> bool {
-        let has =
-            |(key, value): (&str, &str)| labels.get(key.trim()).is_some_and(|own| own == value);
+        let has = |(key, value): (&str, &str)| {
+            labels.get(key.trim()).is_some_and(|own| {
+                own == value || matches!((&**own, value), ("true", "True") | ("false", "False"))
+            })
+        };
         // `a=1,b=2` is two labels, unless one has just that value.
         let has_each = |key: &str, value: &str| {
             value.contains(',')

@@ -74,7 +74,8 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         .ok()
     {
         Some(Err(why))
-            if is_superseded || last.is_some() && why.rejection.reason == Reason::WrongState =>
+            if is_superseded
+                || (was_over || last.is_some()) && why.rejection.reason == Reason::WrongState =>
         {
             None
         }
@@ -306,11 +307,7 @@ impl Follower {
                 .transpose()
                 .map_err(|why| Refusal::new(Reason::Lost, why.to_string()))?;
             held.extend_from_slice(piece.as_deref().unwrap_or_default());
-            let whole = match str::from_utf8(&held) {
-                Err(cut) if cut.error_len().is_none() && piece.is_some() => cut.valid_up_to(),
-                _ => held.len(),
-            };
-            if whole > 0 {
+            while let whole @ 1.. = first_event(&held, piece.is_none()) {
                 let line = execs::line(stream, offset, held.drain(..whole).as_slice(), false);
                 offset += whole as u64;
                 send(sink, sse::of_line(&id(offset), "", &line)).await;
@@ -320,5 +317,16 @@ impl Follower {
                 return Ok(());
             }
         }
+    }
+}
+
+/// How many of these bytes go into one event.
+fn first_event(bytes: &[u8], are_last: bool) -> usize {
+    let part = &bytes[..bytes.len().min(execs::CHUNK)];
+    match str::from_utf8(part) {
+        Err(cut) if cut.error_len().is_none() && (!are_last || part.len() < bytes.len()) => {
+            cut.valid_up_to()
+        }
+        _ => part.len(),
     }
 }

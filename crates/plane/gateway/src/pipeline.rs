@@ -54,9 +54,10 @@ pub(crate) async fn run(
 ) -> Response<Body> {
     let request_id = request_id(request.headers());
     let id = HeaderValue::from_str(&request_id);
+    let is_handed_on = entry.handed_on;
     // Signs of life are for the server to give that the client has asked.
     let heartbeat = Heartbeat::of(
-        route.filter(|_| !entry.handed_on),
+        route.filter(|_| !is_handed_on),
         &mut request,
         entry.desk.common.config.keep_alive,
     );
@@ -69,6 +70,14 @@ pub(crate) async fn run(
     );
     let mut answer = heartbeat.around(answer.boxed()).await;
     let headers = answer.headers_mut();
+    // `requests` takes a text without one for Latin-1.
+    if !is_handed_on
+        && let Some(kind) = headers
+            .get_mut("content-type")
+            .filter(|kind| **kind == crate::accept::EVENTS)
+    {
+        *kind = HeaderValue::from_static("text/event-stream; charset=utf-8");
+    }
     headers.extend(id.map(|id| (X_REQUEST_ID, id)));
     headers.insert(
         CACHE_CONTROL,
@@ -301,6 +310,18 @@ async fn serve(
     };
     refuse_when_full(app, route)?;
     let query = Query::parse(route, parts.uri.query());
+    if !route.has_events()
+        && !parts.headers.contains_key(AUTHORIZATION)
+        && parts
+            .uri
+            .query()
+            .is_some_and(|all| all.contains("access_token="))
+    {
+        return Err(Refusal::new(
+            Reason::Unauthenticated,
+            "only events, results, logs and output take access_token; send the token here as `Authorization: Bearer`",
+        ));
+    }
     let in_url = Query::token(route, parts.uri.query());
     let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
     let params = params.map_err(|why| Refusal::not_found(format!("the path: {why}")))?;

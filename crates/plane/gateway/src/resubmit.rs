@@ -35,15 +35,50 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     }
     let _turn = app.reader.lock().await;
     let mut body = with_files(app, (*spec).clone()).await?.to_wire();
-    let tasks = body
-        .get_mut("tasks")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten();
-    tasks
+    inner(body.get_mut("tasks"))
         .filter_map(Value::as_object_mut)
         .for_each(|task| task.retain(|_, value| !value.is_null()));
+    if let Some(sweep) = spec.sweep() {
+        body["parameters"] = sweep.space.iter().map(|(name, _)| name.as_str()).collect();
+        for dimension in inner(body.get_mut("space")) {
+            inner(dimension.get_mut("choice")).for_each(keep_spelling);
+            inner(dimension.get_mut("when"))
+                .flat_map(|among| inner(Some(among)))
+                .for_each(keep_spelling);
+            dimension
+                .get_mut("else")
+                .into_iter()
+                .for_each(keep_spelling);
+        }
+        inner(body.pointer_mut("/search/list"))
+            .flat_map(|point| inner(Some(point)))
+            .for_each(keep_spelling);
+    }
     answer::json(&body)
+}
+
+/// The values of a list or an object.
+fn inner(value: Option<&mut Value>) -> std::vec::IntoIter<&mut Value> {
+    match value {
+        Some(Value::Array(items)) => items.iter_mut().collect(),
+        Some(Value::Object(fields)) => fields.values_mut().collect(),
+        _ => Vec::new(),
+    }
+    .into_iter()
+}
+
+/// JavaScript, Go and jq would send `1.0` back as `1`, and round what has more than 53 bits.
+fn keep_spelling(value: &mut Value) {
+    fn is_fragile(value: &Value) -> bool {
+        let is_changed = |n: f64| n.abs() >= 2_f64.powi(53) || value.is_f64() && n.fract() == 0.0;
+        value.as_f64().is_some_and(is_changed)
+            || value
+                .as_array()
+                .is_some_and(|all| all.iter().any(is_fragile))
+    }
+    if is_fragile(value) {
+        *value = serde_json::json!({"written": value.to_string()});
+    }
 }
 
 async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {

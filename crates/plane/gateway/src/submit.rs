@@ -102,6 +102,10 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     }
     match effect.record(answer)? {
         Reply::JobCreated { id } => {
+            if let Err(mut removed) = app.control.read(|s| jobs::by_id_in(s, id).map(drop)).await {
+                removed.rejection.outcome = prism_types::Outcome::Applied;
+                return Err(removed.detail("id", id.to_string()));
+            }
             crate::contents::keep(app, &spec, id).await;
             Ok(id)
         }

@@ -153,8 +153,7 @@ pub(crate) fn line(
         let place = serde_json::to_string(PLACE)?;
         line = line.replacen(&place, &text, 1);
     }
-    line.push('\n');
-    Ok(line.into_bytes())
+    Ok(answer::one_line(line).into_bytes())
 }
 
 /// Whether it may have a number that 64 bits would change.
@@ -327,7 +326,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let limit = limit(ask)?;
     let after: Option<u32> = cursor(ask, "t")?;
     let mut from = after.map_or(0, |index| index.saturating_add(1));
-    let mut views: Vec<TaskView> = Vec::new();
+    let mut views: Vec<(u32, String)> = Vec::new();
     let mut left = PAGE_BYTES;
     while from < total && views.len() <= limit && left > 0 {
         let end = ((from / BLOCK + 1) * BLOCK).min(total);
@@ -350,14 +349,23 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
             }
             let record = record_of(&row, &mut records);
             left = left.saturating_sub(record.as_ref().map_or(0, size));
-            views.push(view((id, &spec), &row, record));
+            let result = record.as_ref().and_then(|record| record.result.clone());
+            let line = line(
+                view((id, &spec), &row, record),
+                result,
+                row.beam(&spec).map(|beam| beam.point),
+            );
+            views.push((
+                row.task.index,
+                String::from_utf8_lossy(&line.unwrap_or_default()).into_owned(),
+            ));
         }
     }
-    let at = |v: &TaskView| v.index.to_string();
-    if left == 0 && views.len() <= limit {
-        // There may be more; the next page says.
-        let next = views.last().map(|last| format!("t.{}", at(last)));
-        return answer::json(&Page { items: views, next });
-    }
-    answer::json(&page(views, limit, "t", at))
+    let Page { items, next } = page(views, limit, "t", |(index, _)| index.to_string());
+    // When it is full there may be more; the next page says.
+    let next = next.or(items
+        .last()
+        .filter(|_| left == 0)
+        .map(|(index, _)| format!("t.{index}")));
+    answer::page_of_texts(items.into_iter().map(|(_, json)| json), next)
 }

@@ -161,3 +161,14 @@ answers 410 "events?since=$lost"; ask "events?since=$(jq .details.since answer)"
 answers 200 "events?since=$kept"; prismctl events --verify; ask 'events?order=desc' | grep cluster.created"#,
     );
 }
+
+#[test]
+fn readers_of_lines_get_any_text_whole() {
+    bash(
+        r#"job it 'for i in $(seq 20000); do printf "é✅\342\200\250\n"; done'; over it
+$tools/bin/python -X utf8 -c 'import json, os, requests
+for line in requests.get(os.environ["api"] + "/jobs/it/logs?format=sse", headers={"authorization": "Bearer " + os.environ["token"]}).iter_lines(decode_unicode=True):
+    assert len(line.encode()) < 65536
+    print(line.startswith("data:") and json.loads(line[5:]).get("text") or "", end="")' | cmp - <(ask jobs/it/logs)"#,
+    );
+}

@@ -170,7 +170,7 @@ fn query_parameter(param: &Param) -> Value {
             json!({"type": "integer", "format": "int64", "minimum": 0, "maximum": max})
         }
         ParamKind::Duration(_) => {
-            json!({"type": "string", "pattern": "^([0-9]+|([0-9]+(ms|s|m))+)$"})
+            json!({"type": "string", "pattern": "^([0-9.]+|([0-9.]+(ms|s|m))+)$"})
         }
         ParamKind::Time => {
             json!({"type": "string", "description": "RFC 3339, a date (UTC), or Unix milliseconds"})

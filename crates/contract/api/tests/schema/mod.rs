@@ -11,7 +11,6 @@ const KNOWN: &[&str] = &[
     "anyOf",
     "oneOf",
     "not",
-    "default",
     "if",
     "then",
     "maxProperties",

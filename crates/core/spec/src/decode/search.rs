@@ -32,7 +32,9 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
     }
     let drawn = table.is_some_and(|c| DRAWING.iter().any(|name| c.get(name).is_some()));
     if let Some(c) = top.get("space") {
-        parameters.read(&c, |name| drawn || is_listed(&plan.given, name))?;
+        parameters.read((&c, top.get("parameters")), |name| {
+            drawn || is_listed(&plan.given, name)
+        })?;
     }
     if let Some(c) = table {
         plan.method = method(c, &parameters.space)?;

@@ -25,7 +25,7 @@ impl Parameters {
     /// Reads `space`. A parameter that `is_free` of the grid needs no steps.
     pub fn read(
         &mut self,
-        table: &Cursor<'_>,
+        (table, order): (&Cursor<'_>, Option<Cursor<'_>>),
         is_free: impl Fn(&str) -> bool,
     ) -> Result<(), SpecError> {
         let entries = table.entries("a table of parameters")?;
@@ -33,7 +33,29 @@ impl Parameters {
             let most = limits::PARAMETERS_MAX;
             return Err(table.error(format!("{} parameters; at most {most}", entries.len())));
         }
-        for entry in entries {
+        // Draws go by the order of parameters, which many writers of JSON do not keep.
+        let mut rest: Vec<_> = entries.iter().collect();
+        if let Some(order) = order {
+            let names = order.items("a list of the names in space", limits::PARAMETERS_MAX)?;
+            let names: Vec<String> = names
+                .map(|name| name.text("a name", 128).map(str::to_owned))
+                .collect::<Result<_, _>>()?;
+            rest.sort_by_key(|entry| {
+                names
+                    .iter()
+                    .position(|name| **name == *entry.key)
+                    .unwrap_or(usize::MAX)
+            });
+        }
+        while !rest.is_empty() {
+            let is_ready = |when: Cursor<'_>| {
+                when.entries("")
+                    .is_ok_and(|all| all.iter().all(|other| self.has(&other.key)))
+            };
+            let next = rest
+                .iter()
+                .position(|entry| table.enter(entry).get("when").is_none_or(is_ready));
+            let entry = rest.remove(next.unwrap_or(0));
             let c = table.enter(entry);
             let dimension = dimension(&c, is_free(&entry.key))?;
             let otherwise = c.get_or_null("else").map(|c| value(&c)).transpose()?;
@@ -91,7 +113,7 @@ impl Parameters {
                 let near = prism_types::nearest(&name, self.names.values().map(String::as_str));
                 let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
                 return Err(c.error(format!(
-                    "{} is no parameter above this one{near}",
+                    "{} is no parameter, or depends on this one{near}",
                     quoted(&name)
                 )));
             }

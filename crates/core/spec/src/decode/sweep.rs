@@ -20,6 +20,7 @@ const FIELDS: &[&str] = &[
     "script",
     "runners",
     "space",
+    "parameters",
     "search",
     "objective",
     "early_stop",

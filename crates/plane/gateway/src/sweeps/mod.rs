@@ -187,13 +187,23 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
 
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let is_sweep = |job: &Job| job.spec().sweep().is_some();
-    let items = jobs::select(app, ask, is_sweep, summary).await?;
-    answer::json(&page(
+    let exact = |s: &State, job: &Job| {
+        (
+            job.id(),
+            with_texts(
+                &summary(s, job),
+                &[("best", best_text(job).as_deref().unwrap_or("null"))],
+            ),
+        )
+    };
+    let items = jobs::select(app, ask, is_sweep, exact).await?;
+    let page = page(
         items,
         limit(ask)?,
         &crate::list::tag(ask, "j", "asc"),
-        |s| s.id.to_string(),
-    ))
+        |(id, _)| id.to_string(),
+    );
+    answer::page_of_texts(page.items.into_iter().map(|(_, json)| json), page.next)
 }
 
 pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {

@@ -91,7 +91,15 @@ fn resources(defs: &mut Definitions) -> Value {
     )
 }
 
-fn object(doc: &str, required: &[&str], properties: Value) -> Value {
+fn object(doc: &str, required: &[&str], mut properties: Value) -> Value {
+    // Null is as left out. Java's generated models begin with an empty list where there may be no null, and that says something else.
+    for (name, field) in properties.as_object_mut().into_iter().flatten() {
+        if !required.contains(&name.as_str())
+            && (field["type"] == "array" || field["additionalProperties"].is_object())
+        {
+            field["type"] = json!([field["type"], "null"]);
+        }
+    }
     json!({
         "type": "object", "description": doc, "required": required,
         "properties": properties, "additionalProperties": false,
@@ -183,7 +191,7 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
         "concurrency": count("most tasks at once", 1, u32::MAX),
         "grace": duration("what a task that is ended has to save its work"),
         "file_times": {
-            "type": "array", "items": {"type": "integer", "minimum": 0},
+            "type": "array", "items": {"type": "integer", "minimum": 0}, "minItems": 1, "maxItems": FILES_MAX,
             "description": "when each of files was last changed, Unix milliseconds",
         },
         "trees": {"type": "array", "items": object("a folder whose manifest and files were uploaded to /contents", &["sha256"], json!({

@@ -62,6 +62,8 @@ wire! {
         pub event: EventView,
         /// The job or sweep that it happened to, as it is when the message is sent.
         pub job: Option<JobView>,
+        /// Or the sandbox.
+        pub sandbox: Option<crate::SandboxView>,
         /// The same in one line.
         pub text: String,
     }

@@ -65,6 +65,7 @@ pub(crate) struct App {
     common: Arc<Common>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
+    since: std::time::Instant,
 }
 
 impl std::ops::Deref for App {
@@ -81,6 +82,14 @@ impl App {
             control,
             common,
             stop,
+            since: std::time::Instant::now(),
+        }
+    }
+
+    /// Nodes take a moment to find a new leader.
+    pub(crate) async fn await_node(&self, id: prism_types::NodeId) {
+        while self.control.node(id).is_none() && self.since.elapsed().as_secs() < 3 {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     }
 }

@@ -150,9 +150,18 @@ impl Ask {
         if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
             Ok(())
         } else {
+            let names: Vec<_> = self.route.query.iter().map(|param| param.name).collect();
+            let hint = if names.is_empty() {
+                String::new()
+            } else {
+                format!("; its query takes {}", names.join(", "))
+            };
             Err(Refusal::new(
                 Reason::Invalid,
-                format!("{} {} takes no body", self.route.method, self.route.path),
+                format!(
+                    "{} {} takes no body{hint}",
+                    self.route.method, self.route.path
+                ),
             ))
         }
     }

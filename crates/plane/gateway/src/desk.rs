@@ -72,7 +72,7 @@ pub(crate) struct Desk {
     pub(crate) common: Arc<Common>,
     pub(crate) ground: Ground,
     pub(crate) forwarder: Forwarder,
-    stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
     current: Mutex<Option<(Control, Arc<App>)>>,
     stale: tokio::sync::Mutex<Option<(Instant, Arc<App>)>>,
 }

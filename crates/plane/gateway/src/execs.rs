@@ -10,8 +10,8 @@ use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
 use prism_api::{ErrorBody, ExecBody, ExecEvent, ExecView, SignalBody, Stream, TtySize};
 use prism_link::{ExecRequest, LogOf, NodeError, NodeService};
-use prism_state::Subject;
-use prism_types::{Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
+use prism_state::{Command, Subject};
+use prism_types::{Outcome, Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
 
 use crate::accept::{JSON, LINES};
 use crate::app::App;
@@ -121,26 +121,57 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
 /// `POST /sandboxes/{id}/exec`
 pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let body: ExecBody = ask.json()?;
+    // An id of the client's has it run once by itself, and without a commit.
     let key = ask.key.as_ref().filter(|_| body.id.is_none());
-    let mut request = request(&ask, body)?;
-    let place = place(app, &ask, false).await?;
-    if let Some((key, of_bytes)) = key.zip(ask.digest_of_bytes) {
-        // Refuses another command under the same key.
-        app.replays
-            .once(Some(key), async { Ok(Bytes::new()) })
-            .await?;
-        let of_earlier_release = id_of_key(&key.key, of_bytes);
-        if let Ok(begun) = place
+    let request = request(&ask, body)?;
+    let is_repeat = match key {
+        Some(key) => app
+            .control
+            .read(|s| prism_state::answered(s, key, app.control.now()))
+            .await?
+            .is_some(),
+        None => false,
+    };
+    let place = place(app, &ask, is_repeat).await?;
+    // Refuses another command under the same key before that is stored.
+    app.replays
+        .once(ask.key.as_ref(), async { Ok(Bytes::new()) })
+        .await?;
+    let info = match key.zip(ask.digest_of_bytes) {
+        _ if is_repeat => place.node.exec_info(place.id, request.id, None).await?,
+        Some((key, of_bytes)) => match place
             .node
-            .exec_info(place.id, of_earlier_release, None)
+            .exec_info(place.id, id_of_key(&key.key, of_bytes), None)
             .await
         {
-            request.id = begun.id;
+            Ok(of_earlier_release) => of_earlier_release,
+            Err(_) => {
+                let info = app
+                    .on_node(
+                        &ask,
+                        Subject::Sandbox(place.id),
+                        place.node.exec(place.id, request),
+                    )
+                    .await?;
+                let keep_key = Command::Note {
+                    subject: Subject::Sandbox(place.id),
+                    outcome: Outcome::Applied,
+                };
+                app.control
+                    .propose_for(keep_key, ask.key.clone(), None)
+                    .await?;
+                info
+            }
+        },
+        None => {
+            app.on_node(
+                &ask,
+                Subject::Sandbox(place.id),
+                place.node.exec(place.id, request),
+            )
+            .await?
         }
-    }
-    let exec = request.id.clone();
-    let work = place.node.exec(place.id, request);
-    let info = app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
+    };
     let streams = ask
         .query
         .given("stream")
@@ -148,7 +179,7 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     if !streams {
         return answer::json(&output::exec(info));
     }
-    Ok(streamed(app, place, exec, ask))
+    Ok(streamed(app, place, info.id, ask))
 }
 
 /// `GET /sandboxes/{id}/execs/{exec}/events`
@@ -395,7 +426,14 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answered<ExecView> {
     let place = place(app, ask, true).await?;
     let exec = ask.param("exec")?.to_owned();
-    let mut info = place.node.exec_info(place.id, exec, wait).await?;
+    let mut info = place.node.exec_info(place.id, exec.clone(), None).await?;
+    if wait.is_some() && info.report.is_none() {
+        let later = app
+            .stop
+            .run_until_cancelled(place.node.exec_info(place.id, exec, wait))
+            .await;
+        info = later.and_then(Result::ok).unwrap_or(info);
+    }
     if let Some(report) = &mut info.report {
         say_why_cut(app, place.id, report).await;
     }

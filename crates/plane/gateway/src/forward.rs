@@ -45,6 +45,7 @@ pub(crate) enum Lost {
 }
 
 /// A request that can be sent again.
+#[derive(Clone)]
 pub(crate) struct Again {
     head: axum::http::request::Parts,
     body: Bytes,
@@ -76,6 +77,15 @@ impl Again {
         Ok((again.request(), Some(Box::new(again))))
     }
 
+    pub(crate) fn waits(&self) -> bool {
+        self.head.method.is_safe()
+            && self
+                .head
+                .uri
+                .query()
+                .is_some_and(|query| query.split('&').any(|pair| pair.starts_with("wait=")))
+    }
+
     /// Takes the time that has passed off a read's `wait`.
     pub(crate) fn shorten_wait(&mut self, passed: Duration) {
         let Some(query) = self.head.uri.query().filter(|_| self.head.method.is_safe()) else {
@@ -86,7 +96,7 @@ impl Again {
                 prism_types::parse_duration(pair.strip_prefix("wait=")?)
                     .ok()?
                     .0
-                    .saturating_sub(passed.as_millis() as u64),
+                    .saturating_sub(passed.as_millis().try_into().unwrap_or(u64::MAX)),
             )
         };
         let pairs: Vec<_> = query
@@ -130,6 +140,7 @@ impl Forwarder {
             Ok(connection) => connection,
             Err(why) => return Err(Lost::Unsent(why, again)),
         };
+        let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(readied(request, leader)) => sent,
             () = given_up(seats, leader) => {
@@ -149,6 +160,10 @@ impl Forwarder {
         };
         self.keep(leader, connection);
         let mut answer = answer.map(|body| watched(Body::new(body), seats.clone(), leader.into()));
+        if is_head && !answer.headers().contains_key(CONTENT_LENGTH) {
+            // A body of a known size would give it the length 0.
+            *answer.body_mut() = Body::from_stream(Body::empty().into_data_stream());
+        }
         strip(answer.headers_mut());
         Ok(answer)
     }

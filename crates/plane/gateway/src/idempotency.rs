@@ -120,7 +120,10 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     };
     keep_subject(app, &mut ask).await;
     conditions::serve(app, ask).await.map_err(|mut refusal| {
-        if refusal.rejection.reason == Reason::NotFound {
+        if matches!(
+            refusal.rejection.reason,
+            Reason::NotFound | Reason::WrongState
+        ) {
             refusal.rejection.outcome = Outcome::Applied;
             refusal.rejection.message += "; this request was carried out under its key before";
         }

@@ -271,7 +271,11 @@ impl Follower {
             self.ask.query.set("offset", 0);
         }
         let follows = self.ask.query.flag("follow");
-        while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {}
+        while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {
+            if self.app.stop.is_cancelled() {
+                return Err(Refusal::new(Reason::NotLeader, "the server stops"));
+            }
+        }
         id += if was_over || follows { END } else { "" };
         send(sink, sse::event(&id, "end", &self.end().await?.1)).await;
         Ok(())

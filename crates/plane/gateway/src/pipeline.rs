@@ -78,7 +78,9 @@ pub(crate) async fn run(
     {
         *kind = HeaderValue::from_static("text/event-stream; charset=utf-8");
     }
-    headers.extend(id.map(|id| (X_REQUEST_ID, id)));
+    if let Ok(id) = id {
+        headers.insert(X_REQUEST_ID, id);
+    }
     headers.insert(
         CACHE_CONTROL,
         HeaderValue::from_static("no-store, no-transform"),
@@ -251,11 +253,7 @@ async fn hand_on(
     let began = Instant::now();
     let (mut sent, mut end) = (began, began + HAND_ON);
     loop {
-        let lost = match desk
-            .forwarder
-            .send((&leader, &desk.ground.seats), request, again)
-            .await
-        {
+        let lost = match send(desk, &leader, request, again).await {
             Ok(answer) => return effect.amend_answer(answer).await.map(Handed::Answered),
             Err(lost) => lost,
         };
@@ -283,6 +281,28 @@ async fn hand_on(
         request = held.request();
         again = Some(held);
     }
+}
+
+/// A wait is answered as things are when this server stops.
+async fn send(
+    desk: &Desk,
+    leader: &str,
+    request: Request<Body>,
+    again: Option<Box<Again>>,
+) -> Result<Response<Body>, Lost> {
+    let (to, waiting) = (
+        (leader, &desk.ground.seats),
+        again.as_ref().filter(|again| again.waits()).cloned(),
+    );
+    let sent = desk.forwarder.send(to, request, again);
+    let Some(mut waiting) = waiting else {
+        return sent.await;
+    };
+    if let Some(answer) = desk.stop.run_until_cancelled(sent).await {
+        return answer;
+    }
+    waiting.shorten_wait(Duration::MAX);
+    desk.forwarder.send(to, waiting.request(), None).await
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_api::{Param, ParamKind, Route};
+use prism_api::{Op, Param, ParamKind, Route};
 use prism_types::{nearest, parse_duration};
 
 use crate::refuse::{Answered, Refusal};
@@ -140,6 +140,12 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
     let near = nearest(&name, names.iter().copied());
     let hint = match near {
         Some(near) => format!("; did you mean {near}"),
+        None if route.op == Op::SweepResults => {
+            "; GET /api/v1/jobs/ID/results takes sweeps too, with state and follow".to_owned()
+        }
+        None if route.op == Op::ExecEvents => {
+            "; the exec's /output takes offset and format".to_owned()
+        }
         None if names.is_empty() => "; this route takes none".to_owned(),
         None => format!("; this route takes {}", names.join(", ")),
     };

@@ -17,7 +17,7 @@ use crate::list::{Filter, cursor, limit, page};
 use crate::refuse::{Answered, Refusal};
 use crate::{answer, jobs, submit};
 
-fn view(state: &State, record: &SandboxRecord) -> SandboxView {
+pub(crate) fn view(state: &State, record: &SandboxRecord) -> SandboxView {
     let spec = &record.spec;
     SandboxView {
         attached: (!prism_types::is_default(&spec.attached.0))
@@ -252,6 +252,9 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
             ),
         )
         .detail("status", record.state.as_str()));
+    }
+    if let Some(on) = record.node {
+        app.await_node(on).await;
     }
     match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
         Some((on, node)) => Ok(Place { id, on, node }),

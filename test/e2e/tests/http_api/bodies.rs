@@ -91,7 +91,9 @@ first=$(id a jobs '{"job":"a","command":"true","env":{"A":1,"B":2}}')
 same "$(id a jobs '{"env": {"B": 2, "A": 1}, "command": "true", "job": "a"}')" $first
 first=$(id b 'sandboxes/box/exec?stream=0&namespace=default' '{"argv":["true"],"cwd":"/"}')
 same "$(id b 'sandboxes/box/exec?namespace=default&stream=False' '{"cwd":"/","argv":["true"]}')" $first
-answers 422 sandboxes/box/exec -H 'idempotency-key: b' -d '{"argv":["false"]}'"#,
+answers 422 sandboxes/box/exec -H 'idempotency-key: b' -d '{"argv":["false"]}'
+sb rm box; restart TERM; box; id b 'sandboxes/box/exec?stream=0&namespace=default' '{"argv":["true"],"cwd":"/"}' || true
+same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
     );
 }
 
@@ -148,7 +150,7 @@ same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
 fn a_sweep_is_the_same_after_its_keys_were_sorted_and_its_numbers_parsed() {
     bash(
         r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "a": [1234567890123456789]}'
-answers 201 sweeps -d '{"sweep": "it", "command": "echo {z} {m} {a}", "timeout": 300.5, "search": {"random": 1}, "space": '"$space}"; over it
+answers 201 sweeps -d '{"sweep": "it", "command": "echo {args}", "timeout": 300.5, "search": {"random": 1}, "space": '"$space}"; over it
 first=$(ask jobs/it/logs); ask sweeps/it/submission | jq -S . | answers 201 sweeps -d @-; over it
 same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
     );

@@ -172,3 +172,16 @@ for line in requests.get(os.environ["api"] + "/jobs/it/logs?format=sse", headers
     print(line.startswith("data:") and json.loads(line[5:]).get("text") or "", end="")' | cmp - <(ask jobs/it/logs)"#,
     );
 }
+
+#[test]
+fn a_server_that_hands_on_answers_as_the_leader_does_also_when_it_stops() {
+    bash(
+        r#"job it 'echo a; sleep 600'; soon answers 200 jobs/it/logs; port=$(free_port)
+prismctl server join-token --role server > join 2> how
+XDG_CONFIG_HOME=$PWD/second prismd --name=second $(grep -o -m1 -e '--join=[^ ]*' how) --token-file join --data-dir="$XDG_DATA_HOME/second" --api=127.0.0.1:$port --serf=127.0.0.1:0 2> ~/second.log & second=$!
+api=http://127.0.0.1:$port/api/v1; soon answers 200 jobs/it/logs -I -H 'x-request-id: one'
+same "$(header x-request-id)$(header content-length)" one
+ask 'jobs/it?wait=10m' -H 'via: 1.1 balancer' > waited & soon test -s waited
+kill $second; wait $!; same "$(jq -r .status waited)" RUNNING"#,
+    );
+}

@@ -100,7 +100,7 @@ impl Wrapping {
             drop(room);
             room = super::room_for(app, body.len()).take(body.len()).await?;
         }
-        if !matches!(self.route.request, Payload::Raw) {
+        if !matches!(self.route.request, Payload::Raw | Payload::Empty) {
             body = self.json_in_utf8(body)?;
         }
         Ok((body, room))

@@ -222,6 +222,19 @@ async fn attempt(
         progress.last_error.take_if(|_| progress.pending.is_empty());
         return Ok(true);
     };
+    // It was set anew meanwhile, and this was the old receiver's answer.
+    let set_anew = |s: &State| {
+        s.webhook(&hook.namespace, &hook.name)
+            .filter(|now| now.updated != hook.updated)
+            .map(|now| now.updated)
+    };
+    if let Some(at) = app.control.read(set_anew).await {
+        progress
+            .pending
+            .iter_mut()
+            .for_each(|delivery| delivery.due = at);
+        return Ok(true);
+    }
     let now = app.control.now();
     progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
     let pause = Millis(1000 << failures.min(20)).min(PAUSE_MAX);

@@ -80,16 +80,28 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         ),
         None => subject_of(&event).and_then(|id| app.removed_jobs.get(id)),
     };
+    let sandbox = |s: &State| {
+        Some(crate::sandboxes::view(
+            s,
+            s.sandbox(prism_types::SandboxId(subject_of(&event)?))?,
+        ))
+    };
+    let sandbox = app.control.read(sandbox).await;
+    let name = job
+        .as_ref()
+        .map(|job| &job.name)
+        .or_else(|| sandbox.as_ref()?.name.as_ref());
     // With its time, since a restore gives numbers out again.
     let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
     // Chat services show it, and read markup in it; so it has nothing that a task has printed.
-    let text = format!(
-        "{}: {}",
-        job.as_ref().map_or(&event.subject, |job| &job.name),
-        event.kind
-    );
-    let body =
-        serde_json::to_vec(&WebhookMessage { event, job, text }).map_err(|e| e.to_string())?;
+    let text = format!("{}: {}", name.unwrap_or(&event.subject), event.kind);
+    let body = serde_json::to_vec(&WebhookMessage {
+        event,
+        job,
+        sandbox,
+        text,
+    })
+    .map_err(|e| e.to_string())?;
     let time = (crate::desk::now().0 / 1000).to_string();
     let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
     let signature = STANDARD.encode(hmac::sign(

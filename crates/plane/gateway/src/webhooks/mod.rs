@@ -191,6 +191,8 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             "say it in the query, as ?namespace=NAME",
         ));
     }
+    // One that no work can have would hide all.
+    prism_spec::parse_sandbox_wire(&answer::line(&serde_json::json!({"labels": body.labels})))?;
     let (events, allow_private) = (kinds(body.events)?, admit(app, ask, &body.url).await?);
 
     let sealed_as = message::sealed_as(&name);

@@ -29,8 +29,8 @@ pub enum WebhookCommand {
         /// Kinds or families of events [default: the ends of jobs and sweeps, and sandbox.failed]
         #[arg(long = "event", value_name = "KIND", value_delimiter = ',')]
         events: Option<Vec<String>>,
-        /// Only of work with this label
-        #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+        /// Only of work with all of these labels
+        #[arg(long = "label", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
         labels: Vec<(String, String)>,
         /// Sign with the secret in this file: whsec_ and 24 to 64 bytes in base 64
         #[arg(long, value_name = "FILE")]
@@ -77,6 +77,14 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
             labels,
             secret_file,
         } => {
+            if labels
+                .iter()
+                .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
+            {
+                return Err(Failure::usage(
+                    "a label is given with two values, and all must hold: make a webhook for each",
+                ));
+            }
             let body = WebhookBody {
                 url,
                 events,

@@ -12,7 +12,7 @@ def printing(name):
     return prism.Command(["printf", '{"n": %s}', name])
 
 
-assert prism.SandboxSubmission.from_dict({}).to_dict() == {}
+assert "timeout" not in prism.SandboxSubmission.from_dict({}).to_dict()
 job = jobs.job_submit(prism.JobSubmission(job="a", command=printing("{index}"), array=2, timeout="5m"))
 sweep = sweeps.sweep_submit(prism.SweepSubmission(sweep="b", command=printing("{x}"), space={"x": [7, 8]}))
 print(jobs.job_get(job.id, wait="5m").status.value, *(task.result["n"] for task in jobs.job_results(job.id)))

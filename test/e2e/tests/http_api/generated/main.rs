@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let sweep = SweepSubmission {
         command: printing("{x}"),
-        space: Some([("x".into(), vec![7, 8].into())].into()),
+        space: Some(Some([("x".into(), vec![7, 8].into())].into())),
         ..SweepSubmission::new("b".into())
     };
     let job = jobs_api::job_submit(server, job, None, None).await?.id;

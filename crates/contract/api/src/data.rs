@@ -40,6 +40,9 @@ wire! {
         pub missing: Vec<String>,
         /// Why files that it wrote are not among them.
         pub problem: Option<String>,
+        /// `true` when that is only because its node is away.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub retryable: Option<bool>,
     }
 
     /// A secret, without its value.

@@ -196,6 +196,7 @@ impl Route {
                 | WebhookRemove
                 | NodeGet
                 | NodeLabel
+                | VolumeGet
                 | VolumePut
                 | VolumeRemove
         )
@@ -488,6 +489,8 @@ NodeLabel,
     SecretRemove,
     /// `GET /volumes`
     VolumeList,
+    /// `GET /volumes/{name}`
+    VolumeGet,
     /// `PUT /volumes/{name}`
     VolumePut,
     /// `DELETE /volumes/{name}`

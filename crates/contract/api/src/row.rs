@@ -60,7 +60,17 @@ pub(crate) const STREAM: Param = param(
 pub(crate) const TASKS: Param = param(
     "tasks",
     ParamKind::Text,
-    "numbers of tasks, such as 2,5,7-9; all unless said",
+    "tasks by name or else by index, such as 2,5,7-9; all unless said",
+);
+pub(crate) const INDEXES: Param = param(
+    "indexes",
+    ParamKind::Text,
+    "the same by index alone, where names may be numbers",
+);
+pub(crate) const INTO: Param = param(
+    "namespace",
+    ParamKind::Text,
+    "whose it is, in place of `default`",
 );
 pub(crate) const TASK_STATE: Param = param(
     "state",

@@ -195,7 +195,7 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
             "description": "when each of files was last changed, Unix milliseconds",
         },
         "trees": {"type": "array", "items": object("a folder whose manifest and files were uploaded to /contents", &["sha256"], json!({
-            "sha256": text("of its manifest"), "at": text("where tasks see it; their working directory unless said"),
+            "sha256": text("of its manifest, which is {entries: [{path, sha256, size, executable}]} in the order of paths"), "at": text("where tasks see it; their working directory unless said"),
             "version": text("a SHA-256 that trees share whose results can be compared"),
             "beam_version": text("the same without the script of a sweep's aggregate"),
         }))},

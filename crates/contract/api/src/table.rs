@@ -5,9 +5,9 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, events, json, lines};
 use crate::row::{
-    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, FOLLOW, LAST_EVENT, LIMIT, LIST,
-    LIST_JOBS, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, STREAM, TASK_STATE, TASKS, WAIT, WITHIN,
-    get, param, post, row,
+    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, FOLLOW, INDEXES, INTO, LAST_EVENT,
+    LIMIT, LIST, LIST_JOBS, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, STREAM, TASK_STATE, TASKS,
+    WAIT, WITHIN, get, param, post, row,
 };
 use crate::{
     AuditCheck, CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, ClusterInfo,
@@ -226,7 +226,7 @@ post(
     )
     .role(Role::Admin),
     post(Op::JobSubmit, "/api/v1/jobs", Noun::Jobs, "submit a job")
-        .query(&[FIT])
+        .query(&[FIT, INTO])
         .large()
         .takes(Payload::Spec("job"))
         .created()
@@ -309,7 +309,7 @@ post(
         Noun::Jobs,
         "end it, or some of its tasks",
     )
-    .query(&[WITHIN, TASKS])
+    .query(&[WITHIN, TASKS, INDEXES])
     .answers(json::<JobView>()),
     post(
         Op::JobRetry,
@@ -320,6 +320,7 @@ post(
     .query(&[
         WITHIN,
         TASKS,
+        INDEXES,
         param("cpu", ParamKind::Text, "for a job that is over: another `resources.cpu`"),
         param("memory", ParamKind::Text, "likewise, `resources.memory`"),
         param("disk", ParamKind::Text, "likewise, `resources.disk`"),
@@ -366,7 +367,7 @@ post(
         Noun::Sweeps,
         "submit a sweep",
     )
-    .query(&[FIT])
+    .query(&[FIT, INTO])
     .large()
     .takes(Payload::Spec("sweep"))
     .created()
@@ -619,7 +620,7 @@ const ADMINISTRATION: &[Route] = &[
         ),
         LIMIT,
         CURSOR,
-        param("subject", ParamKind::Text, "only events about this id"),
+        param("subject", ParamKind::Text, "only events about this id, or about what has this name now"),
         param(
             "kind",
             ParamKind::Texts,

@@ -121,3 +121,15 @@ fn only_health_metrics_and_the_document_are_open() {
         );
     }
 }
+
+#[test]
+fn what_is_changed_under_a_condition_can_be_read_with_its_tag() {
+    let tagged = || ROUTES.iter().filter(|route| route.has_etag());
+    for route in tagged() {
+        assert!(
+            tagged().any(|read| !read.changes() && route.path.starts_with(read.path)),
+            "{}",
+            route.path
+        );
+    }
+}

@@ -206,6 +206,6 @@ impl Control {
                 return Ok(answer);
             }
         }
-        Err("no node that is connected has all its files; submit it again".to_owned())
+        Err("no node that is connected has all its files; submit it again, by HTTP after an upload to /contents".to_owned())
     }
 }

@@ -210,7 +210,11 @@ pub(crate) fn router(entry: Entry) -> Router {
         let handler = move |State(entry): State<Entry>, params: Params, request: Request<Body>| {
             pipeline::run(entry, Some(route), params.0, request)
         };
-        router = router.route(route.path, on(filter, handler));
+        // The name of an image has slashes, which a proxy may have unescaped.
+        router = router.route(
+            &route.path.replace("images/{", "images/{*"),
+            on(filter, handler),
+        );
     }
     let unknown = move |State(entry): State<Entry>, request: Request<Body>| {
         pipeline::run(entry, None, Ok(Vec::new()), request)
@@ -339,6 +343,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answere
         Op::SecretSet => crate::secrets::set(app, &ask).await,
         Op::SecretRemove => crate::secrets::remove(app, &ask).await,
         Op::VolumeList => crate::volumes::list(app, &ask).await,
+        Op::VolumeGet => crate::volumes::get(app, &ask).await,
         Op::VolumePut => crate::volumes::put(app, &ask).await,
         Op::VolumeRemove => crate::volumes::remove(app, &ask).await,
         Op::ImagePull => crate::pulls::pull(app, &ask).await,

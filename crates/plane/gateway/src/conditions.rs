@@ -34,6 +34,7 @@ impl Resource {
         Ok(match noun {
             Noun::Sandboxes => {
                 let path = files::path_of(ask)?;
+                files::mode_of(ask)?;
                 Self::File(sandboxes::place(app, ask, false).await?, path)
             }
             Noun::Nodes => {

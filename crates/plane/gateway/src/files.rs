@@ -132,16 +132,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 
 pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let path = path_of(&ask)?;
-    let mode = match ask.query.text("mode") {
-        None => 0o644,
-        Some(text) => u32::from_str_radix(text, 8)
-            .ok()
-            .filter(|mode| *mode <= 0o777)
-            .ok_or_else(|| {
-                Refusal::invalid("query parameter mode is to be octal permission bits, 0 to 777: the mode_octal of a listing")
-                    .detail("field", "mode")
-            })?,
-    };
+    let mode = mode_of(&ask)?;
     let place = place(app, &ask, false).await?;
     let bytes = ask.body.len() as u64;
     if ask.query.flag("mkdir") {
@@ -167,4 +158,18 @@ pub(crate) async fn delete(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let work = place.node.file_remove(place.id, path);
     app.on_node(ask, Subject::Sandbox(place.id), work).await?;
     Ok(answer::nothing())
+}
+
+pub(crate) fn mode_of(ask: &Ask) -> Answered<u32> {
+    let mode = match ask.query.text("mode") {
+        None => 0o644,
+        Some(text) => u32::from_str_radix(text, 8)
+            .ok()
+            .filter(|mode| *mode <= 0o777)
+            .ok_or_else(|| {
+                Refusal::invalid("query parameter mode is to be octal permission bits, 0 to 777: the mode_octal of a listing")
+                    .detail("field", "mode")
+            })?,
+    };
+    Ok(mode)
 }

@@ -231,7 +231,12 @@ pub(crate) async fn change(app: &Arc<App>, ask: &Ask, sweep: bool) -> Answered<J
         .query
         .text("tasks")
         .map(|text| numbers(text, Some(&spec)));
-    let tasks = tasks.transpose()?;
+    let indexes = ask.query.text("indexes").map(|text| numbers(text, None));
+    let tasks = tasks
+        .into_iter()
+        .chain(indexes)
+        .reduce(|a, b| Ok([a?, b?].concat()))
+        .transpose()?;
     let command = match (ask.route.op, tasks) {
         (Op::JobRetry, tasks) => crate::retry::command(app, ask, id, tasks).await?,
         (Op::JobCancel, Some(tasks)) => Command::CancelTasks { id, tasks },

@@ -96,6 +96,9 @@ pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
         if let Some(name) = sight.within.as_ref().filter(|name| !outlives(name)) {
             s.find_namespace(name.as_str(), &sight)?;
         }
+        ask.query
+            .every("label")
+            .try_for_each(|text| refuse_selector(s, &sight, text))?;
         let Some(text) = ask
             .query
             .text("owner")
@@ -117,6 +120,36 @@ pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
         }
     };
     app.control.read(check).await
+}
+
+/// `app=web,canary` may be one value. It is taken for a selector if nothing has that, and something has `app=web`.
+fn refuse_selector(state: &State, sight: &Sight, text: &str) -> Answered<()> {
+    let Some((key, value)) = text
+        .split_once('=')
+        .filter(|_| !text.split(',').all(|term| term.contains('=')))
+    else {
+        return Ok(());
+    };
+    let exists = |value: &str| {
+        let jobs = state
+            .jobs()
+            .map(|job| (&job.spec().namespace, &job.spec().labels));
+        let mut work = jobs.chain(
+            state
+                .sandboxes()
+                .map(|it| (&it.spec.namespace, &it.spec.labels)),
+        );
+        work.any(|(of, labels)| sight.sees(of) && labels.get(key).is_some_and(|own| own == value))
+    };
+    match !exists(value)
+        && (value.split(',').any(exists) || value.contains(",!") || value.contains("in ("))
+    {
+        true => Err(Refusal::invalid(
+            "query parameter label: each term between commas is to be key=value",
+        )
+        .detail("field", "label")),
+        false => Ok(()),
+    }
 }
 
 /// Not the selectors of other tools: `a!=b`, `a==b`, `a in (b)`.

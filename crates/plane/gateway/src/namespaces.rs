@@ -169,7 +169,10 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
             sandboxes: body.sandboxes.or(quota.sandboxes),
         };
     }
-    let new = ask.query.given("new");
+    let new = ask
+        .query
+        .given("new")
+        .or(ask.query.flag("merge").then_some(false));
     let command = Command::PutNamespace {
         name: name.clone(),
         quota,

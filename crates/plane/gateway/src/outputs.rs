@@ -43,14 +43,13 @@ async fn job(app: &App, ask: &Ask) -> Answered<(JobId, u32)> {
 }
 
 /// A task's files and who has them; `None` if none were to be kept.
-async fn find(
-    app: &App,
-    job: JobId,
-    row: &TaskRow,
-) -> Result<Option<(Manifest, DataNode)>, String> {
+async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest, DataNode)>> {
     let own = row.task.node;
     if !row.task.state.is_final() || row.task.attempt == 0 {
         return Ok(None);
+    }
+    if let Some(own) = own {
+        app.await_node(own).await;
     }
     let (mut nodes, task) = (
         app.control.data_nodes().await,
@@ -64,7 +63,13 @@ async fn find(
     let mut why = "no bucket has them".to_owned();
     for node in nodes.into_iter().take(ASKED_MAX) {
         match node.service.data(DataCall::Outputs(task)).await {
-            Ok(answer) => return Ok(Some((Manifest::parse(&answer.into_bytes())?, node))),
+            Ok(answer) => {
+                return Ok(Some((
+                    Manifest::parse(&answer.into_bytes())
+                        .map_err(|why| Refusal::new(Reason::Lost, why))?,
+                    node,
+                )));
+            }
             Err(e) if e.reason != Reason::NotFound => why = e.message,
             Err(_)
                 if own.is_none_or(|own| own == node.id)
@@ -75,10 +80,66 @@ async fn find(
             Err(_) => {}
         }
     }
-    Err(format!(
-        "its node {} is not connected or has lost them, and {why}",
-        row.node.as_deref().unwrap_or("of that time")
-    ))
+    let node = row.node.as_deref().unwrap_or("of that time");
+    Err(
+        match row.node.is_some() && own.is_some_and(|own| app.control.node(own).is_none()) {
+            true => Refusal::new(
+                Reason::Lost,
+                format!("its node {node} is not connected, and {why}"),
+            )
+            .retryable(),
+            false => Refusal::new(
+                Reason::Lost,
+                format!("its node {node} was removed or has lost them, and {why}"),
+            ),
+        },
+    )
+}
+
+/// The file of a request, and who has it.
+async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, DataNode)> {
+    let (task, said) = (
+        ask.query.number("task").unwrap_or(0) as u32,
+        ask.query.text("path").unwrap_or_default(),
+    );
+    let path = std::path::Path::new(prism_spec::TASK_DIR).join(said);
+    let absent =
+        |why: &str| Refusal::not_found(format!("task {task} has left no file {said:?}{why}"));
+    let row = tasks::rows(app, job, task, 1)
+        .await
+        .pop()
+        .ok_or_else(|| absent(""))?;
+    let state = row.task.state;
+    let (manifest, node) = find(app, job, &row).await?.ok_or_else(|| {
+        match state.is_final() {
+            true => absent(&format!(
+                ": it is {state}, and files of such a run are kept only with outputs.on_failure"
+            )),
+            false => absent(&format!(
+                " yet: it is {state}, and they are kept at its end"
+            ))
+            .retryable(),
+        }
+        .detail("status", state.as_str())
+    })?;
+    let found = manifest
+        .files()
+        .find(|(_, file)| path.strip_prefix(prism_spec::TASK_DIR) == Ok(file.path.as_ref()));
+    let (sha256, file) = found.ok_or_else(|| {
+        let refused: String = manifest
+            .refused
+            .iter()
+            .map(|why| format!("; {why}"))
+            .collect();
+        absent(&refused).nearest(prism_types::nearest(
+            said,
+            manifest
+                .files()
+                .take(FILES_MAX)
+                .map(|(_, file)| &*file.path),
+        ))
+    })?;
+    Ok((sha256.to_owned(), file.size, node))
 }
 
 pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
@@ -88,11 +149,13 @@ pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let (mut items, mut listed) = (Vec::new(), 0);
     for row in tasks::rows(app, id, next, only.map_or(list::limit(ask)?, |_| 1)).await {
         next = row.task.index + 1;
-        let manifest = match find(app, id, &row).await {
+        let found = find(app, id, &row).await;
+        let retryable = found.as_ref().err().map(|why| why.rejection.retryable);
+        let manifest = match found {
             Ok(None) => continue,
             Ok(Some((manifest, _))) => manifest,
             Err(why) => Manifest {
-                refused: vec![why],
+                refused: vec![why.rejection.message],
                 ..Manifest::default()
             },
         };
@@ -109,6 +172,7 @@ pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             task: row.task.index,
             files,
             missing: manifest.missing,
+            retryable,
             problem: jobs::some(&manifest.refused.join("; ")),
         });
         listed += manifest.entries.len();
@@ -137,24 +201,8 @@ fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
 
 pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let (id, _) = job(app, ask).await?;
-    let (task, path) = (
-        ask.query.number("task").unwrap_or(0) as u32,
-        ask.query.text("path").unwrap_or_default(),
-    );
-    let absent = || Refusal::not_found(format!("task {task} has left no file {path:?}"));
-    let row = tasks::rows(app, id, task, 1)
-        .await
-        .pop()
-        .ok_or_else(absent)?;
-    let (manifest, node) = find(app, id, &row)
-        .await
-        .map_err(|why| Refusal::new(Reason::Lost, why))?
-        .ok_or_else(absent)?;
-    let (sha256, file) = manifest
-        .files()
-        .find(|(_, file)| file.path == path)
-        .ok_or_else(absent)?;
-    let (size, tag) = (file.size, format!("\"{sha256}\""));
+    let (sha256, size, node) = find_file(app, ask, id).await?;
+    let tag = format!("\"{sha256}\"");
     if let Some(unchanged) = crate::conditions::check(ask, Some(&tag))? {
         return Ok(unchanged);
     }
@@ -164,10 +212,10 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .and_then(|range| part(&range, size));
     if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
         let why = format!("the range is outside the file's {size} bytes");
-        return Err(Refusal::invalid(why).with_status(416));
+        return Err(Refusal::invalid(why).with_status(416).detail("size", size));
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
-    let mut piece = Piece::rest(sha256, size, start);
+    let mut piece = Piece::rest(&sha256, size, start);
     let mut response = stream::answer(app, "application/octet-stream", |sink| async move {
         while piece.offset < end {
             piece.length = (end - piece.offset).min(4 * sink.piece() as u64);

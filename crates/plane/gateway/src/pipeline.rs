@@ -537,6 +537,11 @@ fn refused(refusal: &Refusal, request_id: &str) -> Response<Body> {
     {
         headers.insert(ALLOW, value);
     }
+    if refusal.status == 416
+        && let Ok(value) = HeaderValue::try_from(format!("bytes */{}", body.details["size"]))
+    {
+        headers.insert("content-range", value);
+    }
     if refusal.status == 401 {
         headers.insert(
             WWW_AUTHENTICATE,

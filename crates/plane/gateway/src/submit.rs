@@ -61,6 +61,7 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     };
     let mut submission = crate::resubmit::read(app, &sight, kind, body).await?;
     drop(room);
+    put_into(&sight, &mut submission.spec.namespace)?;
     let namespace = submission.spec.namespace.as_str();
     let there = |s: &State| s.find_namespace(namespace, &sight).map(drop);
     app.control.read(there).await?;
@@ -111,6 +112,21 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
         }
         other => Err(unexpected(&other)),
     }
+}
+
+/// Takes the namespace of the query.
+fn put_into(sight: &prism_state::Sight, namespace: &mut prism_types::Name) -> Answered<()> {
+    match &sight.within {
+        Some(said) if namespace.as_str() == "default" => namespace.clone_from(said),
+        Some(said) if said != namespace => {
+            return Err(Refusal::invalid(format!(
+                "the query says namespace {said}, and the body {namespace}"
+            ))
+            .detail("field", "namespace"));
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Whether a request is not one that was answered before, which gets the same answer whatever has changed since.
@@ -173,6 +189,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
     };
     let mut spec = parse_sandbox_wire(body)?;
     let sight = ask.sight();
+    put_into(&sight, &mut spec.namespace)?;
     let quota = |s: &State| {
         s.find_namespace(spec.namespace.as_str(), &sight)
             .map(|n| n.quota)

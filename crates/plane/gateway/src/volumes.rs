@@ -204,6 +204,26 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
     }
 }
 
+pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+    let (namespace, key) = named(app, ask).await?;
+    let found = app
+        .control
+        .read(views)
+        .await
+        .into_iter()
+        .find(|(own, _)| *own == key);
+    let (_, view) = found
+        .ok_or_else(|| Refusal::not_found(format!("namespace {namespace} keeps no such volume")))?;
+    let usage = crate::pulls::usage(app, DataCall::Volumes).await;
+    answer::json(&VolumeView {
+        used: usage
+            .iter()
+            .find(|told| told.name == key)
+            .map(|told| told.done),
+        ..view
+    })
+}
+
 pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let ((namespace, key), body) = (named(app, ask).await?, ask.json::<VolumeCreate>()?);
     if body.size < Bytes::mib(1) {

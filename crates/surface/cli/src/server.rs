@@ -164,7 +164,12 @@ impl Server {
         }
         let op = ask.op();
         let scoped = Route::of(op).query.iter().any(|p| p.name == "namespace");
-        if scoped && !ask.has("namespace") {
+        // A submission says it in its body, which is all that earlier servers read.
+        let submits = matches!(
+            op,
+            prism_api::Op::JobSubmit | prism_api::Op::SweepSubmit | prism_api::Op::SandboxCreate
+        );
+        if scoped && !submits && !ask.has("namespace") {
             ask = ask.maybe("namespace", self.target.namespace.as_ref());
         }
         let started = std::time::Instant::now();

@@ -155,3 +155,14 @@ first=$(ask jobs/it/logs); ask sweeps/it/submission | jq -S . | answers 201 swee
 same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
     );
 }
+
+#[test]
+fn a_file_that_is_not_there_says_why() {
+    bash(
+        r#"prismctl namespace create team
+answers 201 'jobs?namespace=team' -d '{"job": "it", "command": "echo a > a; [ {index} = 0 ] || sleep 600", "outputs": "./a", "tasks": [{"name": "1"}, {"name": "2"}]}'
+soon answers 200 'jobs/it/file?path=./a'; answers 404 'jobs/it/file?path=a&task=1'; jq -e .retryable answer
+answers 200 'jobs/it/cancel?indexes=1&namespace=team' -X POST; over it
+answers 404 'jobs/it/file?path=a&task=1'; grep on_failure answer"#,
+    );
+}

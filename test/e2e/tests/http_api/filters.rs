@@ -16,7 +16,7 @@ fn what_cannot_match_is_refused_with_the_nearest_name() {
 near() { answers $1 $2; grep "did you mean $3" answer; }
 near 400 'jobs?state=canceled' CANCELLED; near 404 'jobs?namespace=defualt' default; near 400 'jobs?name=My_job' my-job; near 400 'jobs?owner=tset' test
 near 400 'events?kind=job.complete' job.completed; near 400 'events?kind=sweep.failed' job.failed
-for query in 'label=a!=b' 'label=a=1&label=a=2' 'state=running&finished_after=0' created_after=1790000000 created_after=2026-01-31T12:00:00; do answers 400 "jobs?$query"; done"#,
+for query in 'label=a!=b' label=a=1,b 'label=a=1&label=a=2' 'state=running&finished_after=0' created_after=1790000000 created_after=2026-01-31T12:00:00; do answers 400 "jobs?$query"; done"#,
     );
 }
 

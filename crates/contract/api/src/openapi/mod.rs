@@ -62,6 +62,12 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         }));
     }
     let header = |name, doc| json!({"name": name, "in": "header", "required": false, "description": doc, "schema": {"type": "string"}});
+    if route.op == Op::JobFile {
+        parameters.extend([
+            header("Range", "one part, such as bytes=100-"),
+            header("If-Range", "the part only while it has this ETag"),
+        ]);
+    }
     if route.has_events() {
         parameters.push(header(
             "Last-Event-ID",

@@ -50,7 +50,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobFile,
         "/api/v1/jobs/{id}/file",
         Noun::Jobs,
-        "one of them; with `Range`, a part of it",
+        "one of them, of task 0 unless said; with `Range`, a part of it",
     )
     .query(&[
         WITHIN,
@@ -100,6 +100,14 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .query(&[LIMIT, CURSOR, NAMESPACE])
     .answers(json::<Page<VolumeView>>()),
+    row(
+        Method::Get,
+        Op::VolumeGet,
+        "/api/v1/volumes/{name}",
+        Noun::Volumes,
+        "a managed volume",
+    )
+    .answers(json::<VolumeView>()),
     row(
         Method::Put,
         Op::VolumePut,

@@ -21,6 +21,7 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .query(&[
         crate::row::FIT,
+        crate::row::INTO,
         param(
             "wait",
             ParamKind::Flag,

@@ -132,7 +132,7 @@ fn fits(c: &Cursor<'_>, bytes: usize) -> Result<(), SpecError> {
     match u64::try_from(bytes).is_ok_and(|n| n <= most + 3) {
         true => Ok(()),
         false => Err(c.error(format!(
-            "{bytes} bytes; all contents together have at most {} MiB",
+            "{bytes} bytes; all contents together have at most {} MiB: upload more to POST /api/v1/contents, and name it in trees",
             most >> 20
         ))),
     }

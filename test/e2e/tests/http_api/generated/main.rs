@@ -25,8 +25,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         space: Some(Some([("x".into(), vec![7, 8].into())].into())),
         ..SweepSubmission::new("b".into())
     };
-    let job = jobs_api::job_submit(server, job, None, None).await?.id;
-    let sweep = sweeps_api::sweep_submit(server, sweep, None, None)
+    let job = jobs_api::job_submit(server, job, None, None, None)
+        .await?
+        .id;
+    let sweep = sweeps_api::sweep_submit(server, sweep, None, None, None)
         .await?
         .id;
     println!(

@@ -242,7 +242,7 @@ fn job(defs: &mut Definitions) -> Value {
     fields.insert(
         "map".to_owned(),
         object(
-            "one task for each line",
+            "one task for each line, which is {item} in the command",
             &["lines"],
             json!({"lines": lines}),
         ),

@@ -263,7 +263,7 @@ post(
         Op::JobResults,
         "/api/v1/jobs/{id}/results",
         Noun::Jobs,
-        "its recorded results, by index: one line each, unless `format` or Accept asks for JSON",
+        "its recorded results, by index: one line each, and one array with `format=json`",
     )
     .query(&[WITHIN, TASK_STATE, FOLLOW,
         param("format", ParamKind::Choice(&["ndjson", "json", "sse"]), "lines, one array, or server-sent events; counts above Accept"),
@@ -293,7 +293,7 @@ post(
         param(
             "attempt",
             ParamKind::Integer(u32::MAX as u64),
-            "which attempt; the last unless said",
+            "which attempt, from 1; the last unless said",
         ),
         STREAM,
         OFFSET,

@@ -1,4 +1,4 @@
-//! Output as server-sent events: the raw answers of [`crate::logs`] in whole characters, each piece with the id `WHOSE.ATTEMPT.OFFSET`.
+//! Output as server-sent events: the raw answers of [`crate::logs`] in whole characters, each piece with the id `WHOSE.OUTPUT.ATTEMPT.OFFSET`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,12 @@ async fn raw(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 }
 
 pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
+    if ask.query.number("attempt") == Some(0) {
+        return Err(
+            Refusal::invalid("query parameter attempt is 0; attempts count from 1")
+                .detail("field", "attempt"),
+        );
+    }
     let last = ask.last_event_id();
     match (ask.prefers(&[BYTES, EVENTS]), &last) {
         (BYTES, None)
@@ -46,16 +52,21 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     let all_attempts = ask.query.text("attempt").is_none();
     let mut before = None;
     if let Some(last) = &last {
-        let [whose, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
-            .try_into()
-            .map_err(|_| sse::foreign_id())?;
+        let [whose, output, attempt, offset] =
+            Vec::from_iter(last.trim_end_matches(END).split('.'))
+                .try_into()
+                .map_err(|_| sse::foreign_id())?;
         for (name, number) in [("attempt", attempt), ("offset", offset)] {
             ask.query
                 .set(name, number.parse::<u64>().map_err(|_| sse::foreign_id())?);
         }
+        if output != which_output(&ask) {
+            return Err(sse::foreign_id());
+        }
         before = Some(whose);
     }
     let (whose, job) = pin(app, &mut ask, before).await?;
+    let whose = format!("{whose}.{}", which_output(&ask));
     let mut follower = Follower {
         app: app.clone(),
         ask,
@@ -64,7 +75,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         all_attempts,
     };
     let is_superseded = follower.has_later_attempt().await;
-    let was_over = follower.end().await?.0;
+    let (was_over, before) = follower.end().await?;
     // This alone keeps an EventSource from asking again.
     if was_over && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END)) {
         return Ok(answer::nothing());
@@ -75,7 +86,8 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     {
         Some(Err(why))
             if is_superseded
-                || (was_over || last.is_some()) && why.rejection.reason == Reason::WrongState =>
+                || (was_over && all_attempts || last.is_some())
+                    && why.rejection.reason == Reason::WrongState =>
         {
             None
         }
@@ -87,11 +99,19 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     Ok(stream::answer(app, EVENTS, |sink| async move {
         tokio::select! {
             () = sink.gone() => {}
-            sent = follower.run(first, was_over, &sink) => if let Err(why) = sent {
+            sent = follower.run(first, (was_over, before), &sink) => if let Err(why) = sent {
                 sink.break_off(&why.rejection.message).await;
             },
         }
     }))
+}
+
+fn which_output(ask: &Ask) -> String {
+    format!(
+        "{}-{}",
+        ask.query.number("task").unwrap_or(0),
+        ask.query.text("stream").unwrap_or("stdout")
+    )
 }
 
 /// Has the request mean one attempt or exec from now on, whichever is the newest later.
@@ -231,7 +251,7 @@ impl Follower {
     async fn run(
         &mut self,
         mut first: Option<Response<Body>>,
-        was_over: bool,
+        (was_over, before): (bool, serde_json::Value),
         sink: &Sink,
     ) -> Answered<()> {
         let mut id = self.id();
@@ -277,7 +297,9 @@ impl Follower {
             }
         }
         id += if was_over || follows { END } else { "" };
-        send(sink, sse::event(&id, "end", &self.end().await?.1)).await;
+        // What has ended meanwhile may have printed more than was sent.
+        let end = if follows { self.end().await?.1 } else { before };
+        send(sink, sse::event(&id, "end", &end)).await;
         Ok(())
     }
 

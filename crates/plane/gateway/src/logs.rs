@@ -385,11 +385,18 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                 );
                 return Err(Refusal::new(Reason::WrongState, why));
             }
-            return Err(Refusal::new(
-                Reason::WrongState,
-                format!("task {index} of job {text} has had {} attempts, so there is no such output yet", task.attempt),
-            )
-            .retryable());
+            let why = format!(
+                "task {index} of job {text} has had {} attempts, so there is no such output",
+                task.attempt
+            );
+            return Err(match task.state.is_final() {
+                true => Refusal::new(Reason::WrongState, why),
+                false => Refusal::new(
+                    Reason::WrongState,
+                    why + " yet; who follows it waits for that",
+                )
+                .retryable(),
+            });
         }
         return Ok((
             TaskRef {

@@ -128,11 +128,15 @@ async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
         )
         .detail("field", "retention"));
     }
-    if let Some(beside) = ["cpu", "memory", "disk", "instances", "sandboxes"]
-        .iter()
-        .find(|field| sent.get(field).is_some())
-    {
-        return Err(Refusal::invalid(format!("{beside} belongs into quota")));
+    let known = serde_json::json!(<NamespaceView as prism_api::Described>::sample());
+    let mut fields = sent
+        .as_object()
+        .into_iter()
+        .flat_map(|fields| fields.keys());
+    if let Some(beside) = fields.find(|field| known.get(field).is_none()) {
+        return Err(Refusal::invalid(format!(
+            "unknown field {beside:?} beside quota"
+        )));
     }
     ask.body = answer::line(&sent["quota"]);
     Ok(())
@@ -253,7 +257,17 @@ pub(crate) async fn retention(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bo
         }
     }
     let (text, sight) = (ask.param("name")?, ask.sight());
-    let body: RetentionChange = ask.json_without(&["keep_size_in_all"])?;
+    let mut body: RetentionChange = ask.json_without(&["keep_size_in_all"])?;
+    // In a rule as it was read, null is no limit.
+    if ask
+        .json::<serde_json::Value>()?
+        .get("keep_size_in_all")
+        .is_some()
+    {
+        body.keep.get_or_insert_with(|| "forever".to_owned());
+        body.keep_jobs.get_or_insert_with(|| "none".to_owned());
+        body.keep_size.get_or_insert_with(|| "none".to_owned());
+    }
     let known = app
         .control
         .read(|s| s.find_namespace(text, &sight).cloned());

@@ -113,7 +113,7 @@ async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, D
     let (manifest, node) = find(app, job, &row).await?.ok_or_else(|| {
         match state.is_final() {
             true => absent(&format!(
-                ": it is {state}, and files of such a run are kept only with outputs.on_failure"
+                ": it is {state}, and files of a run that fails are kept only with outputs.on_failure"
             )),
             false => absent(&format!(
                 " yet: it is {state}, and they are kept at its end"

@@ -43,7 +43,14 @@ impl Query {
             let value = checked(param, pair.contains('='), value)?;
             let may_repeat = matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_));
             if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
-                return Err(wrong(param.name, "is given twice"));
+                return Err(wrong(
+                    param.name,
+                    if matches!(param.name, "tasks" | "indexes") {
+                        "is given twice; put commas between them"
+                    } else {
+                        "is given twice"
+                    },
+                ));
             }
             if found.len() == PARAMS_MAX {
                 return Err(Refusal::invalid(format!(

@@ -225,7 +225,20 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
 }
 
 pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let ((namespace, key), body) = (named(app, ask).await?, ask.json::<VolumeCreate>()?);
+    let ((namespace, key), body) = (
+        named(app, ask).await?,
+        ask.json_without::<VolumeCreate>(&["name", "namespace", "owner", "used", "read_only"])?,
+    );
+    let sent: serde_json::Value = ask.json()?;
+    if sent["read_only"] == true
+        || sent["namespace"]
+            .as_str()
+            .is_some_and(|said| said != namespace.as_str())
+    {
+        return Err(Refusal::invalid(
+            "only size and node are set here: the namespace is that of ?namespace=, and read_only is said by the work that uses it",
+        ));
+    }
     if body.size < Bytes::mib(1) {
         return Err(Refusal::invalid(
             "size: expected at least 1Mi; a number without a unit is bytes",

@@ -75,6 +75,8 @@ ask namespaces/team | jq '.quota.cpu = 9' | answers 200 namespaces/team -X PUT -
 answers 200 namespaces/team; tag=$(header etag)
 jq .retention answer | answers 200 namespaces/team/retention -d @- -H "if-match: $tag"
 answers 412 namespaces/team -X PUT -d '{}' -H "if-match: $tag"
+ask namespaces/team/retention -d '{"keep": "forever"}' | jq .retention > rule; answers 200 namespaces/team/retention -d '{"keep": "1d"}'
+ask namespaces/team/retention -d @rule | jq .retention | diff - rule
 box; file='sandboxes/box/files?path=lock'
 same "$( (for n in $(seq 8); do ask $file -X PUT -d $n -H 'if-none-match: *' -o /dev/null -w '%{http_code}\n' & done; wait) | grep -c 200)" 1
 answers 200 $file; tag=$(header etag); answers 304 $file -H "if-none-match: $tag"
@@ -163,6 +165,6 @@ fn a_file_that_is_not_there_says_why() {
 answers 201 'jobs?namespace=team' -d '{"job": "it", "command": "echo a > a; [ {index} = 0 ] || sleep 600", "outputs": "./a", "tasks": [{"name": "1"}, {"name": "2"}]}'
 soon answers 200 'jobs/it/file?path=./a'; answers 404 'jobs/it/file?path=a&task=1'; jq -e .retryable answer
 answers 200 'jobs/it/cancel?indexes=1&namespace=team' -X POST; over it
-answers 404 'jobs/it/file?path=a&task=1'; grep on_failure answer"#,
+job bad 'touch a; false' '"outputs": "a",'; over bad; answers 404 'jobs/bad/file?path=a'; grep on_failure answer"#,
     );
 }

@@ -9,7 +9,7 @@ fn a_task_that_ends_again_is_told_again() {
 ask 'jobs/it/results?follow=true' > lines & lines=$!
 soon grep FAILED lines; answers 200 'jobs/it/retry?tasks=0' -X POST; soon grep COMPLETED lines
 answers 200 jobs/it/cancel -X POST; wait $lines
-same "$(jq -sc '.[1:]' lines)" "$(ask jobs/it/results -H 'accept: application/json' | jq -c .)""#,
+same "$(jq -sc '.[1:]' lines)" "$(ask 'jobs/it/results?format=json' | jq -c .)""#,
     );
 }
 
@@ -77,7 +77,7 @@ answers 200 jobs/$first -X DELETE; answers 410 "jobs/it/results?format=sse&last_
 fn a_followed_log_goes_through_the_attempts_of_its_task() {
     bash(
         r#"job it 'printf "$PRISM_TASK_ATTEMPT\303"; sleep 1; printf "\251"; [ $PRISM_TASK_ATTEMPT = 2 ]' '"retries": 1,'
-ask "jobs/it/logs?follow=true&format=sse&last_event_id=$(jq -r .id answer).1.0" > log
+ask "jobs/it/logs?follow=true&format=sse&last_event_id=$(jq -r .id answer).0-stdout.1.0" > log
 same "$(data log | jq -j '.text // .status // " "')" "1é 2éCOMPLETED""#,
     );
 }
@@ -112,7 +112,7 @@ gives() { answers 200 "${@:3}" -m 60 -H "accept: $2"; same "$(header content-typ
 gives json 'application/json,text/event-stream;q=0.9' events
 gives json text/csv 'sweeps/it/results?format=json'
 gives json 'application/x-ndjson, application/json' sandboxes/box/exec -d '{"argv": ["true"]}'
-gives x-ndjson 'application/json, text/plain, */*' jobs/it/results"#,
+gives x-ndjson application/json jobs/it/results; gives json 'application/json, application/x-ndjson;q=0.5' jobs/it/results"#,
     );
 }
 
@@ -131,6 +131,7 @@ fn a_stream_goes_on_with_its_own_work_when_the_name_is_used_again() {
         r#"ids() { ask "$1" | sed -n 's/^id: //p'; }
 job it 'echo $PRISM_TASK_ATTEMPT; false'; first=$(jq -r .id answer); over it
 results=$(ids 'jobs/it/results?format=sse' | sed -n 1p); log=$(ids 'jobs/it/logs?format=sse' | tail -n 1); seq=$(ask 'events?subject=it' | jq '.items[0].seq')
+answers 400 "jobs/it/logs?attempt=0"; answers 400 "jobs/it/logs?format=sse&stream=stderr&last_event_id=$log"
 answers 204 "jobs/it/logs?format=sse&last_event_id=$log"
 answers 200 jobs/it/retry -X POST -H 'idempotency-key: k'; over it; job it true; over it
 same "$(ask jobs/it/retry -X POST -H 'idempotency-key: k' | jq -r .id)" $first

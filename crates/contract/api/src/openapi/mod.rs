@@ -168,7 +168,7 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
 
 fn query_parameter(param: &Param) -> Value {
     let schema = match param.kind {
-        ParamKind::Integer(_) if param.name == "limit" => {
+        ParamKind::Integer(_) if matches!(param.name, "limit" | "attempt") => {
             json!({"type": "integer", "format": "int32", "minimum": 1})
         }
         ParamKind::Integer(u64::MAX) => json!({"type": "integer", "format": "int64", "minimum": 0}),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::Response;
 use position::Position;
+use prism_api::JobView;
 use prism_spec::JobSpec;
 use prism_state::{BLOCK, ResultRecord, State};
 use prism_types::TaskState;
@@ -30,7 +31,11 @@ const PIECE: usize = 64 << 10;
 
 pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let follow = ask.query.flag("follow");
-    let kind = ask.prefers(if follow {
+    // Released programs read lines, whatever their session accepts. A generated client cannot, and who names both types has chosen.
+    let says = |header, word| ask.header(header).is_some_and(|text| text.contains(word));
+    let kind = ask.prefers(if !follow && says("user-agent", "OpenAPI-Generator") {
+        &[JSON, LINES, EVENTS]
+    } else if follow || !says("accept", LINES) {
         &[LINES, EVENTS]
     } else {
         &[LINES, JSON, EVENTS]
@@ -48,7 +53,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         .transpose()?;
     let id = jobs::followed(app, ask, resumed.map(|at| at.job)).await?;
     let held = app.control.hold(id);
-    let (now, spec) = look(app, id).await?;
+    let (now, spec, job) = look(app, id).await?;
     match resumed {
         Some(at) if at.restored != now.restored || at.until > now.until => {
             return Err(sse::expired("the cluster was restored since"));
@@ -64,6 +69,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         app: app.clone(),
         at: resumed.unwrap_or(now),
         _held: held,
+        job,
         spec,
         from: ask.query.number("from").unwrap_or(0) as u32,
         wanted: TaskState::ALL.iter().copied().filter(is_named).collect(),
@@ -77,7 +83,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
 }
 
 /// The beginning of a pass over all that is recorded now. No commit is under way while the state is read.
-async fn look(app: &App, id: prism_types::JobId) -> Answered<(Position, Arc<JobSpec>)> {
+async fn look(app: &App, id: prism_types::JobId) -> Answered<(Position, Arc<JobSpec>, JobView)> {
     let look = |s: &State| {
         let job = jobs::by_id_in(s, id)?;
         let ended = job.record().finished.map_or(1, |at| at.0.max(1));
@@ -93,7 +99,7 @@ async fn look(app: &App, id: prism_types::JobId) -> Answered<(Position, Arc<JobS
                 0
             },
         };
-        Ok((at, job.spec().clone()))
+        Ok((at, job.spec().clone(), jobs::view(s, job, false)))
     };
     app.control.read(look).await
 }
@@ -103,6 +109,8 @@ struct Reader {
     at: Position,
     _held: prism_control::JobHold,
     spec: Arc<JobSpec>,
+    /// As it was before the pass: what it counts as over is told.
+    job: JobView,
     from: u32,
     /// Empty: all that are over.
     wanted: Vec<TaskState>,
@@ -170,7 +178,8 @@ impl Reader {
             }
             changed.mark_unchanged();
             self.goes_on = self.follow;
-            let (now, spec) = look(&self.app, self.at.job).await?;
+            let (now, spec, job) = look(&self.app, self.at.job).await?;
+            self.job = job;
             (self.at, self.spec) = (
                 Position {
                     told: self.at.until,
@@ -185,16 +194,12 @@ impl Reader {
         match self.kind {
             JSON => sink.send("]\n".into()).await?,
             EVENTS => {
-                let job = self
-                    .app
-                    .control
-                    .read(|s| jobs::by_id_in(s, self.at.job).map(|job| jobs::view(s, job, false)))
-                    .await?;
                 let at = Position {
                     next: Position::END,
                     ..self.at
                 };
-                sink.send(sse::event(&at.to_string(), "end", &job)).await?;
+                sink.send(sse::event(&at.to_string(), "end", &self.job))
+                    .await?;
             }
             _ => {}
         }

@@ -84,8 +84,8 @@ pub fn retry_after(header: &str, now: std::time::SystemTime) -> Option<std::time
     };
     header
         .trim()
-        .parse::<u32>()
+        .parse::<f32>()
         .ok()
-        .map(|seconds| std::time::Duration::from_secs(seconds.into()))
+        .map(|seconds| std::time::Duration::from_secs((seconds.ceil() as u32).into()))
         .or_else(until)
 }

@@ -170,16 +170,10 @@ pub(crate) async fn read(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 
 pub(crate) async fn write(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let channel = Channel::named(app, ask, ask.param("channel")?).await?;
-    let write = async {
-        let bytes = channel
-            .write(ask.body.clone(), ask.query.flag("eof"))
-            .await? as u64;
-        Ok(answer::line(&ChannelTaken { bytes }))
-    };
-    Ok(answer::of(
-        "application/json",
-        app.replays.once(ask.key.as_ref(), write).await?,
-    ))
+    let bytes = channel
+        .write(ask.body.clone(), ask.query.flag("eof"))
+        .await? as u64;
+    answer::json(&ChannelTaken { bytes })
 }
 
 pub(crate) async fn close(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {

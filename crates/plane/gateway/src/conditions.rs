@@ -199,14 +199,14 @@ pub(crate) async fn serve(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     to_the_end(async move {
         let _turn = app.locks.turn(resource.key()).await;
         let mut tag = None;
-        if !route.changes() || is_conditional && !crate::idempotency::is_repeat(&app, &ask).await {
+        if !route.changes() || is_conditional && !crate::idempotency::is_repeat(&app, &ask).await? {
             tag = resource.tag(&app).await?;
             if let Some(unchanged) = check(&ask, tag.as_deref())? {
                 return Ok(unchanged);
             }
         }
         // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
-        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &ask).await;
+        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &ask).await?;
         let answer = dispatch(&app, route, ask).await?;
         if is_new {
             tag = resource.tag(&app).await.unwrap_or_default();

@@ -124,14 +124,7 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     // An id of the client's has it run once by itself, and without a commit.
     let key = ask.key.as_ref().filter(|_| body.id.is_none());
     let request = request(&ask, body)?;
-    let is_repeat = match key {
-        Some(key) => app
-            .control
-            .read(|s| prism_state::answered(s, key, app.control.now()))
-            .await?
-            .is_some(),
-        None => false,
-    };
+    let is_repeat = crate::idempotency::is_repeat(app, &ask).await?;
     let place = place(app, &ask, is_repeat).await?;
     // Refuses another command under the same key before that is stored.
     app.replays
@@ -444,12 +437,10 @@ pub(crate) async fn input(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     let place = place(app, &ask, false).await?;
     let exec = ask.param("exec")?.to_owned();
     let eof = ask.query.flag("eof");
-    let body = ask.body.clone();
-    let feed = async {
-        place.node.exec_input(place.id, exec, body, eof).await?;
-        Ok(Bytes::new())
-    };
-    app.replays.once(ask.key.as_ref(), feed).await?;
+    place
+        .node
+        .exec_input(place.id, exec, ask.body.clone(), eof)
+        .await?;
     Ok(answer::nothing())
 }
 

@@ -42,7 +42,7 @@ pub(crate) async fn key_of(
         .filter(|t| (1..=KEY_MAX).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_graphic()));
     let (Some(text), None) = (text, given.next()) else {
         return Err(Refusal::invalid(format!(
-            "the idempotency-key header is to be one text of 1 to {KEY_MAX} visible ASCII characters"
+            "the idempotency-key header is to be one text of 1 to {KEY_MAX} visible ASCII characters, without spaces"
         ))
         .detail("field", "idempotency-key"));
     };
@@ -104,8 +104,9 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     };
     match ask.route.op {
         // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
-        FilePut | FileDelete | ArchivePut | ExecSignal | ExecResize | SandboxSignal | SecretSet
-        | VolumePut | VolumeRemove | ImageRemove | SnapshotDelete | WebhookTest => {
+        ExecInput | ChannelWrite | SnapshotCreate | FilePut | FileDelete | ArchivePut
+        | ExecSignal | ExecResize | SandboxSignal | SecretSet | VolumePut | VolumeRemove
+        | ImageRemove | SnapshotDelete | WebhookTest => {
             return to_the_end(remembered(app.clone(), key, ask)).await;
         }
         ChannelOpen | ChannelClose => return remembered(app.clone(), key, ask).await,
@@ -120,10 +121,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     };
     keep_subject(app, &mut ask).await;
     conditions::serve(app, ask).await.map_err(|mut refusal| {
-        if matches!(
-            refusal.rejection.reason,
-            Reason::NotFound | Reason::WrongState
-        ) {
+        if !refusal.rejection.retryable {
             refusal.rejection.outcome = Outcome::Applied;
             refusal.rejection.message += "; this request was carried out under its key before";
         }
@@ -175,13 +173,16 @@ async fn keep_subject(app: &App, ask: &mut Ask) {
     }
 }
 
-/// Whether something was carried out under its key already.
-pub(crate) async fn is_repeat(app: &App, ask: &Ask) -> bool {
-    let Some(key) = &ask.key else { return false };
-    app.control
+/// Whether it was carried out under its key already; refuses another request under that.
+pub(crate) async fn is_repeat(app: &App, ask: &Ask) -> Answered<bool> {
+    let Some(key) = &ask.key else {
+        return Ok(false);
+    };
+    Ok(app
+        .control
         .read(|s| prism_state::answered(s, key, app.control.now()))
-        .await
-        != Ok(None)
+        .await?
+        .is_some())
 }
 
 /// The key of a submission as all tokens share it that submit to its namespace: a token is renewed, and two runners have one each.

@@ -268,11 +268,16 @@ pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
 
 /// Tasks as they are listed: `2,5,7-9`, or by their names.
 fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
+    let (field, names) = if spec.is_some() {
+        ("tasks", "names, ")
+    } else {
+        ("indexes", "")
+    };
     let wrong = |part: &str| {
         Refusal::invalid(format!(
-            "tasks: expected names, numbers and ranges such as 2,5,7-9, found {part:?}"
+            "{field}: expected {names}numbers and ranges such as 2,5,7-9, found {part:?}"
         ))
-        .detail("field", "tasks")
+        .detail("field", field)
     };
     let listed = match spec.map(|spec| &spec.work) {
         Some(Work::List { tasks }) => &tasks[..],
@@ -299,7 +304,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         all.extend((first..=last).take(NAMED + 1).map(index_of));
         if all.len() > NAMED {
             return Err(Refusal::invalid(format!(
-                "tasks: more than {NAMED} are named; name fewer, or none for all"
+                "{field}: more than {NAMED} are named; name fewer, or none for all"
             )));
         }
     }

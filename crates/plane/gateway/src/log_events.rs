@@ -52,17 +52,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     let all_attempts = ask.query.text("attempt").is_none();
     let mut before = None;
     if let Some(last) = &last {
-        let [whose, output, attempt, offset] =
-            Vec::from_iter(last.trim_end_matches(END).split('.'))
-                .try_into()
-                .map_err(|_| sse::foreign_id())?;
-        for (name, number) in [("attempt", attempt), ("offset", offset)] {
-            ask.query
-                .set(name, number.parse::<u64>().map_err(|_| sse::foreign_id())?);
-        }
-        if output != which_output(&ask) {
-            return Err(sse::foreign_id());
-        }
+        let whose = resume(&mut ask, last)?;
         before = Some(whose);
     }
     let (whose, job) = pin(app, &mut ask, before).await?;
@@ -355,4 +345,19 @@ fn first_event(bytes: &[u8], are_last: bool) -> usize {
         }
         _ => part.len(),
     }
+}
+
+/// Has a request go on after an event; answers whose output that was.
+fn resume<'a>(ask: &mut Ask, last: &'a str) -> Answered<&'a str> {
+    let [whose, output, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
+        .try_into()
+        .map_err(|_| sse::foreign_id())?;
+    for (name, number) in [("attempt", attempt), ("offset", offset)] {
+        ask.query
+            .set(name, number.parse::<u64>().map_err(|_| sse::foreign_id())?);
+    }
+    if output != which_output(ask) {
+        return Err(sse::foreign_id());
+    }
+    Ok(whose)
 }

@@ -243,64 +243,57 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     })?;
     let sandbox = sandboxes::with_files(app, &ask).await?;
     let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
-    let take = async {
-        let work = async {
-            match &name {
-                None => Ok(vec![Snapshot {
-                    info: place.node.snapshot(place.id).await?,
-                    origin: None,
-                }]),
-                Some(_) => {
-                    place
-                        .node
-                        .snapshot_call(SnapshotCall::Take(place.id, name.clone()))
-                        .await
-                }
+    let work = async {
+        match &name {
+            None => Ok(vec![Snapshot {
+                info: place.node.snapshot(place.id).await?,
+                origin: None,
+            }]),
+            Some(_) => {
+                place
+                    .node
+                    .snapshot_call(SnapshotCall::Take(place.id, name.clone()))
+                    .await
             }
-        };
-        // Under a disk quota, several at once would count each other, and all be refused.
-        let namespace = &sandbox.spec.namespace;
-        let has_quota = |s: &State| {
-            s.namespace(namespace)
-                .is_some_and(|n| n.quota.disk.is_some())
-        };
-        let _alone = match app.control.read(has_quota).await {
-            true => Some(app.locks.turn(format!("snapshots {namespace}")).await),
-            false => None,
-        };
-        // The name is taken only once the snapshot is there.
-        let _turn = match &name {
-            Some(name) => Some(app.locks.turn(format!("snapshot {namespace} {name}")).await),
-            None => None,
-        };
-        if let Some(name) = &name
-            && seen(app, &ask)
-                .await
-                .0
-                .iter()
-                .any(|s| is_called(&s.view, name.as_str(), Some(namespace.as_str())))
-        {
-            return Err(Refusal::new(
-                Reason::Conflict,
-                format!(
-                    "there is a snapshot {name} already; use another name, or remove it: prismctl sandbox snapshot rm {name}"
-                ),
-            ));
         }
-        let taken = app
-            .on_node(&ask, Subject::Sandbox(place.id), work)
-            .await?
-            .pop();
-        let taken = taken.ok_or_else(|| {
-            Refusal::new(Reason::Internal, "the node says nothing of the snapshot")
-        })?;
-        within_quota(app, namespace, &*place.node, &taken).await?;
-        Ok(answer::line(
-            &app.control.read(|state| view(state, place.on, taken)).await,
-        ))
     };
-    let json = app.replays.once(ask.key.as_ref(), take).await?;
-    Ok(answer::of("application/json", json))
+    // Under a disk quota, several at once would count each other, and all be refused.
+    let namespace = &sandbox.spec.namespace;
+    let has_quota = |s: &State| {
+        s.namespace(namespace)
+            .is_some_and(|n| n.quota.disk.is_some())
+    };
+    let _alone = match app.control.read(has_quota).await {
+        true => Some(app.locks.turn(format!("snapshots {namespace}")).await),
+        false => None,
+    };
+    // The name is taken only once the snapshot is there.
+    let _turn = match &name {
+        Some(name) => Some(app.locks.turn(format!("snapshot {namespace} {name}")).await),
+        None => None,
+    };
+    if let Some(name) = &name
+        && seen(app, &ask)
+            .await
+            .0
+            .iter()
+            .any(|s| is_called(&s.view, name.as_str(), Some(namespace.as_str())))
+    {
+        return Err(Refusal::new(
+            Reason::Conflict,
+            format!(
+                "there is a snapshot {name} already; use another name, or remove it: prismctl sandbox snapshot rm {name}"
+            ),
+        ));
+    }
+    let taken = app
+        .on_node(&ask, Subject::Sandbox(place.id), work)
+        .await?
+        .pop();
+    let taken = taken
+        .ok_or_else(|| Refusal::new(Reason::Internal, "the node says nothing of the snapshot"))?;
+    within_quota(app, namespace, &*place.node, &taken).await?;
+    answer::json(&app.control.read(|state| view(state, place.on, taken)).await)
 }
 
 /// Counts a new snapshot, whose size is known only now, and removes it again if its namespace has no room for it.

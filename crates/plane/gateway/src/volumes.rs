@@ -229,21 +229,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         named(app, ask).await?,
         ask.json_without::<VolumeCreate>(&["name", "namespace", "owner", "used", "read_only"])?,
     );
-    let sent: serde_json::Value = ask.json()?;
-    if sent["read_only"] == true
-        || sent["namespace"]
-            .as_str()
-            .is_some_and(|said| said != namespace.as_str())
-    {
-        return Err(Refusal::invalid(
-            "only size and node are set here: the namespace is that of ?namespace=, and read_only is said by the work that uses it",
-        ));
-    }
-    if body.size < Bytes::mib(1) {
-        return Err(Refusal::invalid(
-            "size: expected at least 1Mi; a number without a unit is bytes",
-        ));
-    }
+    check(ask, &namespace, &body)?;
     let _turn = app.volumes.lock().await;
     let mut among: Vec<NodeId> = app
         .control
@@ -334,4 +320,24 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     })
     .await?;
     Ok(answer::nothing())
+}
+
+/// Refuses what cannot be set as it was sent.
+fn check(ask: &Ask, namespace: &Name, body: &VolumeCreate) -> Answered<()> {
+    let sent: serde_json::Value = ask.json()?;
+    if sent["read_only"] == true
+        || sent["namespace"]
+            .as_str()
+            .is_some_and(|said| said != namespace.as_str())
+    {
+        return Err(Refusal::invalid(
+            "only size and node are set here: the namespace is that of ?namespace=, and read_only is said by the work that uses it",
+        ));
+    }
+    if body.size < Bytes::mib(1) {
+        return Err(Refusal::invalid(
+            "size: expected at least 1Mi; a number without a unit is bytes",
+        ));
+    }
+    Ok(())
 }

@@ -134,6 +134,11 @@ for _ in 1 2; do
     ask sandboxes/box/channels -f -H 'idempotency-key: channel' -d '{"listen": 7000}' | jq .id >> channels
 done
 same "$(uniq channels | wc -l)" 1
+answers 201 sweeps -d '{"sweep": "few", "command": "true", "space": {"x": {"log_range": [1, 4]}}, "search": {"random": 2}}'
+for _ in 1 2; do
+    answers 200 'sweeps/few/extend?points=2' -X POST -H 'idempotency-key: more'
+    answers 201 sandboxes/box/snapshots -X POST -H 'idempotency-key: snapshot'; answers 200 sandboxes/box -X DELETE -H 'idempotency-key: delete'
+done
 again() { answers $1 jobs -H 'idempotency-key: job' -d '{"job": "it", "command": "true"}'; }
 again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .outcome answer)" applied"#,
     );

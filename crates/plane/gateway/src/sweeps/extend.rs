@@ -18,11 +18,14 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
         .number("points")
         .and_then(|n| u32::try_from(n).ok());
     if points.is_some() != ask.body.is_empty() {
-        return Err(Refusal::invalid(
-            "expected either ?points=N or a sweep as the body".to_owned(),
-        ));
+        let why = "expected either ?points=N or a sweep as the body";
+        return Err(Refusal::invalid(why));
     }
     let _turn = app.reader.lock().await;
+    // A repeat would be worked out from what the first has made of the sweep.
+    if crate::idempotency::is_repeat(app, ask).await? {
+        return Ok(id);
+    }
     let mut has_best = false;
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),

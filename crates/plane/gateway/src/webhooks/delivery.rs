@@ -193,11 +193,7 @@ async fn attempt(
     let Some((
         at,
         Delivery {
-            seq,
-            is_gap,
-            since,
-            failures,
-            ..
+            seq, is_gap, since, ..
         },
     )) = first.filter(|(_, delivery)| delivery.due <= app.control.now())
     else {
@@ -236,14 +232,25 @@ async fn attempt(
         return Ok(true);
     }
     let now = app.control.now();
+    note_failure(progress, at, &failure, is_old, now);
+    Ok(true)
+}
+
+/// Puts the message at a place of `pending` off, or gives it up.
+fn note_failure(
+    progress: &mut WebhookProgress,
+    at: usize,
+    failure: &message::Failure,
+    is_old: bool,
+    now: prism_types::TimeMs,
+) {
+    let Delivery { seq, failures, .. } = progress.pending[at];
     progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
     let pause = Millis(1000 << failures.min(20)).min(PAUSE_MAX);
     progress.pending[at] = Delivery {
-        seq,
-        is_gap,
-        since,
         failures: failures + 1,
         due: now.after(pause),
+        ..progress.pending[at]
     };
     if failure.is_final || is_old && failures >= GIVE_UP.1 {
         progress.pending.remove(at);
@@ -256,5 +263,4 @@ async fn attempt(
             .iter_mut()
             .for_each(|other| other.due = other.due.max(progress.quiet_until));
     }
-    Ok(true)
 }

@@ -65,6 +65,49 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         .control
         .unseal(&hook.namespace, &sealed_as(&hook.name), &hook.sealed)
         .await?;
+    let (id, body) = compose(app, hook, event).await?;
+    let time = (crate::desk::now().0 / 1000).to_string();
+    let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
+    let signature = STANDARD.encode(hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, &key),
+        &signed,
+    ));
+    let headers = [
+        ("content-type", "application/json".to_owned()),
+        ("webhook-id", id),
+        ("webhook-timestamp", time),
+        ("webhook-signature", format!("v1,{signature}")),
+    ];
+    let to = destination(&hook.url, hook.allow_private).await?;
+    // Not one of the runtime's threads, for which a server that stops would wait.
+    let (tell, posted) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new()
+        .spawn(move || tell.send(to.post(&headers, &body)))
+        .map_err(|e| e.to_string())?;
+    let Posted {
+        status,
+        retry_after,
+    } = posted.await.map_err(|e| e.to_string())??;
+    let why = match status {
+        200..300 => return Ok(()),
+        300..400 => format!("it answers {status}, and redirects are not followed"),
+        _ => format!("it answers {status}"),
+    };
+    let pause =
+        retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));
+    Err(Failure {
+        why,
+        pause: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
+        is_final: status == 410,
+    })
+}
+
+/// The id and the body of the message of an event.
+async fn compose(
+    app: &App,
+    hook: &WebhookRecord,
+    event: EventView,
+) -> Result<(String, Vec<u8>), String> {
     let job = |s: &State| {
         Some(crate::jobs::view(
             s,
@@ -102,38 +145,5 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         text,
     })
     .map_err(|e| e.to_string())?;
-    let time = (crate::desk::now().0 / 1000).to_string();
-    let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
-    let signature = STANDARD.encode(hmac::sign(
-        &hmac::Key::new(hmac::HMAC_SHA256, &key),
-        &signed,
-    ));
-    let headers = [
-        ("content-type", "application/json".to_owned()),
-        ("webhook-id", id),
-        ("webhook-timestamp", time),
-        ("webhook-signature", format!("v1,{signature}")),
-    ];
-    let to = destination(&hook.url, hook.allow_private).await?;
-    // Not one of the runtime's threads, for which a server that stops would wait.
-    let (tell, posted) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new()
-        .spawn(move || tell.send(to.post(&headers, &body)))
-        .map_err(|e| e.to_string())?;
-    let Posted {
-        status,
-        retry_after,
-    } = posted.await.map_err(|e| e.to_string())??;
-    let why = match status {
-        200..300 => return Ok(()),
-        300..400 => format!("it answers {status}, and redirects are not followed"),
-        _ => format!("it answers {status}"),
-    };
-    let pause =
-        retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));
-    Err(Failure {
-        why,
-        pause: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
-        is_final: status == 410,
-    })
+    Ok((id, body))
 }

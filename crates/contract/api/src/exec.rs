@@ -41,7 +41,7 @@ wire! {
 
     /// How a program ended.
     pub struct ExitView {
-        /// Exit code, if it ended by itself.
+        /// Exit code, unless a signal ended it. One that was told to end may give 0: only a `reason` of `null` is success.
         pub code: Option<i32>,
         /// Signal that ended it.
         pub signal: Option<i32>,

@@ -180,6 +180,14 @@ pub(crate) async fn close(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>>
     Channel::named(app, ask, ask.param("channel")?)
         .await?
         .close()
-        .await?;
+        .await
+        .map_err(|why| {
+            let mut refusal = Refusal::from(why);
+            // What was unpacked before it failed stays.
+            if refusal.rejection.reason != Reason::NotFound {
+                refusal.rejection.outcome = prism_types::Outcome::Unknown;
+            }
+            refusal
+        })?;
     Ok(answer::nothing())
 }

@@ -483,7 +483,16 @@ pub(crate) async fn signal(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let place = place(app, ask, false).await?;
     let exec = ask.param("exec")?.to_owned();
     let work = place.node.exec_signal(place.id, exec, number);
-    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    app.on_node(ask, Subject::Sandbox(place.id), work)
+        .await
+        .map_err(|mut why| {
+            // The node's name for it means nothing here.
+            why.rejection.message = why
+                .rejection
+                .message
+                .replace(&format!("run e.{}.", place.id), "exec ");
+            why
+        })?;
     Ok(answer::nothing())
 }
 

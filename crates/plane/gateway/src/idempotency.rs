@@ -134,18 +134,29 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
 
 async fn remembered(app: Arc<App>, key: IdempotencyKey, ask: Ask) -> Answered<Response<Body>> {
     let first = async {
-        let (head, body) = conditions::serve(&app, ask).await?.into_parts();
+        let effect = ask.effect.clone();
+        let (head, body) = match conditions::serve(&app, ask)
+            .await
+            .map_err(|why| effect.amend(why))
+        {
+            Err(why)
+                if why.rejection.outcome != Outcome::NotApplied && !why.rejection.retryable =>
+            {
+                return Ok(Err(why));
+            }
+            answer => answer?.into_parts(),
+        };
         let body = axum::body::to_bytes(body, usize::MAX)
             .await
             .unwrap_or_default();
-        Ok((body, head.headers.get(ETAG).cloned()))
+        Ok(Ok((body, head.headers.get(ETAG).cloned())))
     };
     let (body, tag) = app
         .replays
         .cell(&key)?
         .get_or_try_init::<Refusal, _, _>(|| first)
         .await?
-        .clone();
+        .clone()?;
     let mut answer = if body.is_empty() {
         answer::nothing()
     } else {
@@ -229,8 +240,8 @@ fn without_times(body: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&job).ok()
 }
 
-/// A body, and its `ETag`.
-type Remembered = Arc<OnceCell<(Bytes, Option<HeaderValue>)>>;
+/// A body and its `ETag`, or a failure after something was changed.
+type Remembered = Arc<OnceCell<Answered<(Bytes, Option<HeaderValue>)>>>;
 
 /// Answers by key.
 #[derive(Debug, Default)]
@@ -259,10 +270,11 @@ impl Replays {
                 answer.len() <= ANSWER_MAX,
                 "only small answers are remembered"
             );
-            Ok((answer, None))
+            Answered::Ok(Ok((answer, None)))
         })
-        .await
-        .map(|(body, _)| body.clone())
+        .await?
+        .clone()
+        .map(|(body, _)| body)
     }
 
     fn cell(&self, key: &IdempotencyKey) -> Answered<Remembered> {

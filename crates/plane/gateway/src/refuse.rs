@@ -7,7 +7,7 @@ use prism_types::{Millis, Outcome, Reason, Rejection};
 use serde_json::{Map, Value};
 
 /// Why a request is not answered with success.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Refusal {
     pub(crate) rejection: Rejection,
     pub(crate) status: u16,

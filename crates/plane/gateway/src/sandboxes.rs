@@ -237,6 +237,18 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
     let Some(record) = record else {
         return Err(Refusal::not_found(format!("sandbox {id} is gone")));
     };
+    if state == Some(SandboxState::Pending) && record.node.is_none()
+        || state == Some(SandboxState::Starting) && !over
+    {
+        let why = app.control.explain(&id.to_string()).await?.sentence;
+        let why = format!(
+            "sandbox {id} is {} ({why}); only a running one can be used: try again when it runs",
+            record.state
+        );
+        return Err(Refusal::new(Reason::WrongState, why)
+            .retryable()
+            .detail("status", record.state.as_str()));
+    }
     if state != Some(SandboxState::Running) && !(over && record.node.is_some()) {
         let why = jobs::some(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
         let then = if record.is_kept() {

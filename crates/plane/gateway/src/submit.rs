@@ -182,6 +182,22 @@ pub(crate) async fn sweep(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
 }
 
 pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+    let first =
+        |s: &State| prism_state::answered(s, ask.key.as_ref()?, app.control.now()).transpose();
+    let reply = match app.control.read(first).await {
+        Some(reply) => reply?,
+        None => create_sandbox(app, &ask).await?,
+    };
+    let Reply::SandboxCreated { id } = reply else {
+        return Err(unexpected(&reply));
+    };
+    if ask.query.given("wait") != Some(false) {
+        settled(app, id).await;
+    }
+    sandboxes::by_id(app, id).await
+}
+
+async fn create_sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Reply> {
     let body: &[u8] = if ask.body.is_empty() {
         b"{}"
     } else {
@@ -195,7 +211,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
             .map(|n| n.quota)
     };
     let quota = app.control.read(quota).await?;
-    let (node, size) = crate::snapshots::resolve(app, &ask, &mut spec).await?;
+    let (node, size) = crate::snapshots::resolve(app, ask, &mut spec).await?;
     if let Some(all) = quota.disk.filter(|_| spec.resources.disk.0 == 0) {
         // It has its files on disk all the same, and they would not be counted.
         let part = all.0 / u64::from(quota.sandboxes.unwrap_or(DISK_PARTS).max(1)) / 2;
@@ -222,18 +238,11 @@ pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
         Some(node) => Command::CreateSandboxOn { id, spec, node },
         None => Command::CreateSandbox { id, spec },
     };
-    let answer = app.propose(&ask, command).await;
+    let answer = app.propose(ask, command).await;
     if let Err(refusal) = &answer {
         crate::admission::undo(app, &attached, refusal).await;
     }
-    let id = match answer? {
-        Reply::SandboxCreated { id } => id,
-        other => return Err(unexpected(&other)),
-    };
-    if ask.query.given("wait") != Some(false) {
-        settled(app, id).await;
-    }
-    sandboxes::by_id(app, id).await
+    Ok(answer?)
 }
 
 /// Waits until a sandbox neither waits nor starts, or for as long as is configured; answers with its state then.

@@ -152,7 +152,7 @@ pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 
 fn closed() -> NodeError {
     not_found(
-        "the channel is closed: its sandbox ended, its node was restarted, or it was not used for a minute",
+        "the channel is closed: by request, or its sandbox ended, its node was restarted, or it was not used for a minute",
     )
 }
 

@@ -113,6 +113,7 @@ fn a_sandbox_on_a_full_node_says_what_it_waits_for() {
         r#"all="\"resources\": {\"memory\": $(ask nodes | jq '.items[0].facts.memory_bytes * 0.6 | floor')}"
 answers 201 sandboxes -d "{\"name\": \"a\", $all}"; answers 201 sandboxes -d "{\"name\": \"b\", $all}"
 jq -e '.status == "PENDING" and .reason == "no_placement" and (.message | test("memory"))' answer
+answers 409 sandboxes/b/exec -d '{"argv": ["true"]}'; jq -e .retryable answer
 ask 'sandboxes/b?wait=5m' > later & answers 200 sandboxes/a -X DELETE; wait $!; grep RUNNING later"#,
     );
 }
@@ -139,6 +140,9 @@ for _ in 1 2; do
     answers 200 'sweeps/few/extend?points=2' -X POST -H 'idempotency-key: more'
     answers 201 sandboxes/box/snapshots -X POST -H 'idempotency-key: snapshot'; answers 200 sandboxes/box -X DELETE -H 'idempotency-key: delete'
 done
+base=$(ask snapshots | jq -r '.items[0].id')
+twin() { answers 201 sandboxes -H 'idempotency-key: twin' -d "{\"snapshot\": \"$base\"}"; }
+twin; answers 200 snapshots/$base -X DELETE; twin
 again() { answers $1 jobs -H 'idempotency-key: job' -d '{"job": "it", "command": "true"}'; }
 again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .outcome answer)" applied"#,
     );
@@ -149,6 +153,8 @@ fn an_archive_that_fails_in_part_does_not_say_that_nothing_was_changed() {
     bash(
         r#"box; inside 'mkdir -p b/c'; touch a b
 same "$(tar c a b | ask 'sandboxes/box/archive?path=.' -T - | jq -r .outcome)" unknown
+channel=sandboxes/box/channels/$(ask sandboxes/box/channels -d '{"unpack": "/work/"}' | jq -r .id); tar c a b | ask $channel --data-binary @-
+for _ in 1 2; do same "$(ask $channel -X DELETE -H 'idempotency-key: k' | jq -r .outcome)" unknown; done
 same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
     );
 }

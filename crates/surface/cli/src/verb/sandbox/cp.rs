@@ -217,7 +217,7 @@ async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<Copied, Failure
     .await;
     let (packed, unpacked) = (
         packed.await.map_err(|e| stays(e.into()))?,
-        channel.close().await,
+        channel.close().await.map_err(in_its_own_words),
     );
     // Whoever gave up first knows why.
     if let Err(e) = sent? {
@@ -248,7 +248,7 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
     .await;
     let (unpacked, packed) = (
         unpacked.await.map_err(|e| stays(e.into()))?,
-        channel.close().await,
+        channel.close().await.map_err(in_its_own_words),
     );
     if unpacked
         .as_ref()
@@ -283,4 +283,16 @@ impl Read for Receiving {
         }
         (&mut self.1).reader().read(buffer)
     }
+}
+
+/// The failure of a copy says itself what has arrived.
+fn in_its_own_words(mut error: prism_client::ClientError) -> prism_client::ClientError {
+    if let prism_client::ClientError::Api {
+        status: ..500,
+        body,
+    } = &mut error
+    {
+        body.outcome = prism_types::Outcome::NotApplied;
+    }
+    error
 }

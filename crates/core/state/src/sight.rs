@@ -216,7 +216,7 @@ impl State {
         })
     }
 
-    /// As [`State::find_sandbox`], or else the newest of the name whose files are kept, if those are all of one namespace.
+    /// As [`State::find_sandbox`], or else the newest of the name if its files are kept, and that in one namespace only.
     ///
     /// # Errors
     /// Those of `find_sandbox`.
@@ -228,12 +228,15 @@ impl State {
         self.find_sandbox(text, sight).or_else(|none| {
             let has_files =
                 |s: &SandboxRecord| s.is_kept() || !s.state.is_final() && !s.is_deleted();
+            // A name never goes back to an earlier holder: a repeated removal would take that one too.
+            let mut seen = std::collections::BTreeSet::new();
             let mut named = self.sandboxes.values().rev().filter(|s| {
                 s.spec
                     .name
                     .as_ref()
                     .is_some_and(|name| name.as_str() == text)
                     && sight.looks_in(&s.spec.namespace)
+                    && seen.insert(s.spec.namespace.clone())
                     && has_files(s)
             });
             named

@@ -118,6 +118,17 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
     Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
 }
 
+/// The sandbox that has ended since it ran this very command.
+async fn where_it_ran(app: &App, ask: &Ask, request: &ExecRequest) -> Option<Place> {
+    let place = place(app, ask, true).await.ok()?;
+    let known = place
+        .node
+        .exec_info(place.id, request.id.clone(), None)
+        .await
+        .ok()?;
+    (known.argv == request.argv).then_some(place)
+}
+
 /// `POST /sandboxes/{id}/exec`
 pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     let body: ExecBody = ask.json()?;
@@ -125,7 +136,12 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     let key = ask.key.as_ref().filter(|_| body.id.is_none());
     let request = request(&ask, body)?;
     let is_repeat = crate::idempotency::is_repeat(app, &ask).await?;
-    let place = place(app, &ask, is_repeat).await?;
+    let (place, is_repeat) = match place(app, &ask, is_repeat).await {
+        Err(why) if !why.rejection.retryable => {
+            (where_it_ran(app, &ask, &request).await.ok_or(why)?, true)
+        }
+        place => (place?, is_repeat),
+    };
     // Refuses another command under the same key before that is stored.
     app.replays
         .once(ask.key.as_ref(), async { Ok(Bytes::new()) })

@@ -179,3 +179,13 @@ answers 200 'jobs/it/cancel?indexes=1&namespace=team' -X POST; over it
 job bad 'touch a; false' '"outputs": "a",'; over bad; answers 404 'jobs/bad/file?path=a'; grep on_failure answer"#,
     );
 }
+
+#[test]
+fn a_repeat_without_a_key_finds_what_has_ended_and_takes_nothing_else() {
+    bash(
+        r#"box; old=$(jq -r .id answer); run() { answers $1 "sandboxes/$old/exec?stream=true" -d "{\"id\": \"$2\", \"argv\": [\"true\"]}"; }
+run 200 own; answers 200 sandboxes/box/timeout -d '{"timeout": 0.1}'; is_kept() { ask sandboxes/$old | jq -e .kept; }
+soon is_kept; run 200 own; run 409 other
+box; answers 200 sandboxes/box -X DELETE; soon answers 404 sandboxes/box -X DELETE; is_kept"#,
+    );
+}

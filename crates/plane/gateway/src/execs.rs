@@ -129,23 +129,20 @@ async fn where_it_ran(app: &App, ask: &Ask, request: &ExecRequest) -> Option<Pla
     (known.argv == request.argv).then_some(place)
 }
 
-/// `POST /sandboxes/{id}/exec`
-pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: ExecBody = ask.json()?;
-    // An id of the client's has it run once by itself, and without a commit.
-    let key = ask.key.as_ref().filter(|_| body.id.is_none());
-    let request = request(&ask, body)?;
-    let is_repeat = crate::idempotency::is_repeat(app, &ask).await?;
-    let (place, is_repeat) = match place(app, &ask, is_repeat).await {
+/// Starts it unless that was done; `key` is stored.
+async fn begin(
+    app: &App,
+    ask: &Ask,
+    key: Option<&prism_state::IdempotencyKey>,
+    request: ExecRequest,
+) -> Answered<(Place, prism_link::ExecInfo)> {
+    let is_repeat = crate::idempotency::is_repeat(app, ask).await?;
+    let (place, is_repeat) = match place(app, ask, is_repeat).await {
         Err(why) if !why.rejection.retryable => {
-            (where_it_ran(app, &ask, &request).await.ok_or(why)?, true)
+            (where_it_ran(app, ask, &request).await.ok_or(why)?, true)
         }
         place => (place?, is_repeat),
     };
-    // Refuses another command under the same key before that is stored.
-    app.replays
-        .once(ask.key.as_ref(), async { Ok(Bytes::new()) })
-        .await?;
     let info = match key.zip(ask.digest_of_bytes) {
         _ if is_repeat => place.node.exec_info(place.id, request.id, None).await?,
         Some((key, of_bytes)) => match place
@@ -157,7 +154,7 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
             Err(_) => {
                 let info = app
                     .on_node(
-                        &ask,
+                        ask,
                         Subject::Sandbox(place.id),
                         place.node.exec(place.id, request),
                     )
@@ -174,12 +171,53 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         },
         None => {
             app.on_node(
-                &ask,
+                ask,
                 Subject::Sandbox(place.id),
                 place.node.exec(place.id, request),
             )
             .await?
         }
+    };
+    Ok((place, info))
+}
+
+/// The exec that is remembered under a key, whichever sandbox has the name now.
+async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_link::ExecInfo)> {
+    let (sandbox, exec) = serde_json::from_slice(remembered)
+        .map_err(|why| Refusal::new(Reason::Internal, why.to_string()))?;
+    let place = crate::sandboxes::place_of(app, sandbox, true).await?;
+    let info = place.node.exec_info(sandbox, exec, None).await?;
+    Ok((place, info))
+}
+
+/// The node's name for an exec means nothing to its caller.
+fn renamed(mut why: NodeError, sandbox: SandboxId) -> NodeError {
+    why.message = why.message.replace(&format!("run e.{sandbox}."), "exec ");
+    why
+}
+
+/// `POST /sandboxes/{id}/exec`
+pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+    let body: ExecBody = ask.json()?;
+    // An id of the client's has it run once by itself, and without a commit.
+    let key = ask.key.as_ref().filter(|_| body.id.is_none());
+    let request = request(&ask, body)?;
+    let mut begun = None;
+    let first = async {
+        let (place, info) = begun.insert(begin(app, &ask, key, request).await?);
+        Ok(answer::line(&(place.id, &info.id)))
+    };
+    let first = app.replays.once(ask.key.as_ref(), first).await?;
+    let (place, info) = match begun {
+        Some(begun) => begun,
+        None => begun_before(app, &first).await.map_err(|mut why| {
+            why.rejection.outcome = if why.rejection.retryable {
+                Outcome::Unknown
+            } else {
+                Outcome::Applied
+            };
+            why
+        })?,
     };
     let streams = ask
         .query
@@ -456,7 +494,8 @@ pub(crate) async fn input(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     place
         .node
         .exec_input(place.id, exec, ask.body.clone(), eof)
-        .await?;
+        .await
+        .map_err(|why| renamed(why, place.id))?;
     Ok(answer::nothing())
 }
 
@@ -498,17 +537,14 @@ pub(crate) async fn signal(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let number = signal_number(ask)?;
     let place = place(app, ask, false).await?;
     let exec = ask.param("exec")?.to_owned();
-    let work = place.node.exec_signal(place.id, exec, number);
-    app.on_node(ask, Subject::Sandbox(place.id), work)
-        .await
-        .map_err(|mut why| {
-            // The node's name for it means nothing here.
-            why.rejection.message = why
-                .rejection
-                .message
-                .replace(&format!("run e.{}.", place.id), "exec ");
-            why
-        })?;
+    let work = async {
+        place
+            .node
+            .exec_signal(place.id, exec, number)
+            .await
+            .map_err(|why| renamed(why, place.id))
+    };
+    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
     Ok(answer::nothing())
 }
 
@@ -541,7 +577,8 @@ pub(crate) async fn resize(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     place
         .node
         .exec_resize(place.id, exec, rows, columns)
-        .await?;
+        .await
+        .map_err(|why| renamed(why, place.id))?;
     Ok(answer::nothing())
 }
 

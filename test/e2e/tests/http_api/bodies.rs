@@ -189,3 +189,13 @@ soon is_kept; run 200 own; run 409 other
 box; answers 200 sandboxes/box -X DELETE; soon answers 404 sandboxes/box -X DELETE; is_kept"#,
     );
 }
+
+#[test]
+fn the_key_of_a_command_stays_with_its_sandbox_and_is_not_used_up_by_a_refusal() {
+    bash(
+        r#"box; answers 200 sandboxes/box/exec -d '{"id": "taken", "argv": ["false"]}'
+run() { ask sandboxes/box/exec -H 'idempotency-key: k' -d "{\"id\": \"$1\", \"argv\": [\"true\"]}" | jq -r '.id // .outcome'; }
+same "$(run taken) $(run own) $(run own)" "not_applied own own"
+sb rm box; box; run own | grep -xE 'own|applied'; same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
+    );
+}

@@ -31,7 +31,11 @@ pub(crate) fn check_kind(said: &str) -> Answered<String> {
         .filter(|kind| near.is_none() && super::within(kind, family))
         .collect();
     let others = if others.is_empty() {
-        String::new()
+        near.map_or(
+            "; there are job, task, sandbox, node, audit and others",
+            |_| "",
+        )
+        .to_owned()
     } else {
         format!("; there are {}", others.join(", "))
     };

@@ -2,7 +2,7 @@
 
 use prism_types::{Id, TimeMs};
 
-use crate::{KEY_MEMORY, Sight, State};
+use crate::{KEY_MEMORY, RemovedKind, RemovedRecord, Sight, State};
 
 impl State {
     /// When a request was carried out under this key, if that is remembered.
@@ -11,13 +11,26 @@ impl State {
         Some(TimeMs(known.expires.0.saturating_sub(KEY_MEMORY.0)))
     }
 
-    /// The job that had a name then.
+    /// The job that had a name then; it may be removed by now.
     pub fn job_as_of(&self, name: &str, sight: &Sight, then: TimeMs) -> Option<Id> {
         let namespace = &self.find_job(name, sight).ok()?.spec().namespace;
         let mut named = self
             .jobs()
             .filter(|job| job.spec().name.as_str() == name && job.spec().namespace == *namespace);
-        Some(named.rfind(|job| job.record().created <= then)?.id().0)
+        let kept = named
+            .rfind(|job| job.record().created <= then)
+            .map(|job| job.id().0);
+        let is_it = |gone: &&RemovedRecord| {
+            matches!(gone.kind, RemovedKind::Job(_))
+                && gone.namespace == *namespace
+                && gone.name.as_ref().is_some_and(|own| own.as_str() == name)
+        };
+        let removed = self
+            .removed
+            .values()
+            .filter(is_it)
+            .rfind(|gone| (gone.id.unix_ms()..=gone.at.0).contains(&then.0));
+        kept.max(removed.map(|gone| gone.id))
     }
 
     /// The sandbox that had a name then.

@@ -121,12 +121,14 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
 /// The sandbox that has ended since it ran this very command.
 async fn where_it_ran(app: &App, ask: &Ask, request: &ExecRequest) -> Option<Place> {
     let place = place(app, ask, true).await.ok()?;
-    let known = place
+    place
         .node
         .exec_info(place.id, request.id.clone(), None)
         .await
         .ok()?;
-    (known.argv == request.argv).then_some(place)
+    // As the id is taken this starts nothing, and is refused unless the request is the same.
+    place.node.exec(place.id, request.clone()).await.ok()?;
+    Some(place)
 }
 
 /// Starts it unless that was done; `key` is stored.
@@ -208,7 +210,7 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         Ok(answer::line(&(place.id, &info.id)))
     };
     let first = app.replays.once(ask.key.as_ref(), first).await?;
-    let (place, info) = match begun {
+    let (place, mut info) = match begun {
         Some(begun) => begun,
         None => begun_before(app, &first).await.map_err(|mut why| {
             why.rejection.outcome = if why.rejection.retryable {
@@ -224,6 +226,9 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         .given("stream")
         .unwrap_or_else(|| ask.prefers(&[JSON, LINES]) == LINES);
     if !streams {
+        if let Some(report) = &mut info.report {
+            say_why_cut(app, place.id, report).await;
+        }
         return answer::json(&output::exec(info));
     }
     Ok(streamed(app, place, info.id, ask))

@@ -121,6 +121,12 @@ impl Service {
         check_exec(&request)?;
         let shared = self.shared.clone();
         let work = move || -> Result<_, NodeError> {
+            // A repeat finds its exec after the sandbox's end too.
+            if let Some(known) = shared.table.exec(sandbox, &request.id)
+                && known.borrow().request == request
+            {
+                return Ok(known);
+            }
             running(&shared, sandbox)?;
             let run = RunId::exec(sandbox, &request.id)
                 .map_err(|e| Rejection::new(Reason::Invalid, format!("exec id: {e}")))?;

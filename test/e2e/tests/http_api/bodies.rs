@@ -143,6 +143,8 @@ done
 base=$(ask snapshots | jq -r '.items[0].id')
 twin() { answers 201 sandboxes -H 'idempotency-key: twin' -d "{\"snapshot\": \"$base\"}"; }
 twin; answers 200 snapshots/$base -X DELETE; twin
+job twice true; job twice 'sleep 600'; cancel() { answers $1 jobs/twice/cancel -X POST -H 'idempotency-key: cancel'; }
+cancel 200; over twice; answers 200 jobs/twice -X DELETE; cancel 404
 again() { answers $1 jobs -H 'idempotency-key: job' -d '{"job": "it", "command": "true"}'; }
 again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .outcome answer)" applied"#,
     );
@@ -185,7 +187,7 @@ fn a_repeat_without_a_key_finds_what_has_ended_and_takes_nothing_else() {
     bash(
         r#"box; old=$(jq -r .id answer); run() { answers $1 "sandboxes/$old/exec?stream=true" -d "{\"id\": \"$2\", \"argv\": [\"true\"]}"; }
 run 200 own; answers 200 sandboxes/box/timeout -d '{"timeout": 0.1}'; is_kept() { ask sandboxes/$old | jq -e .kept; }
-soon is_kept; run 200 own; run 409 other
+soon is_kept; run 200 own; run 409 other; answers 409 sandboxes/$old/exec -d '{"id": "own", "argv": ["true"], "cwd": "/"}'
 box; answers 200 sandboxes/box -X DELETE; soon answers 404 sandboxes/box -X DELETE; is_kept"#,
     );
 }

@@ -339,7 +339,7 @@ async fn serve(
     {
         return Err(Refusal::new(
             Reason::Unauthenticated,
-            "only events, results, logs and output take access_token; send the token here as `Authorization: Bearer`",
+            "only routes with server-sent events take access_token; send the token here as `Authorization: Bearer`",
         ));
     }
     let in_url = Query::token(route, parts.uri.query());

@@ -143,7 +143,7 @@ impl Wanted {
 }
 
 /// The subject as events name it, of what has a name too. Of an id nothing has to be left but its events.
-async fn named(app: &App, ask: &Ask, text: &str) -> Answered<String> {
+async fn named(app: &App, ask: &Ask, text: &str, kinds: &[String]) -> Answered<String> {
     let head = text.split('.').next().unwrap_or_default();
     if head.parse::<Id>().is_ok() || text == "cluster" {
         return Ok(text.to_ascii_lowercase());
@@ -185,7 +185,20 @@ async fn named(app: &App, ask: &Ask, text: &str) -> Answered<String> {
                 .is_ok()
                 .then(|| text.to_owned())
         };
-        let id = job.or_else(sandbox).or_else(node).or_else(namespace);
+        // Of several things with one name, that which the kinds are about.
+        let is_about = |families: &[&str]| {
+            kinds
+                .iter()
+                .any(|kind| families.iter().any(|family| within(kind, family)))
+        };
+        let mut named = [
+            (is_about(&["job", "task", "sweep"]), job),
+            (is_about(&["sandbox"]), sandbox()),
+            (is_about(&["node", "member", "server"]), node()),
+            (is_about(&["namespace", "secret", "webhook"]), namespace()),
+        ];
+        named.sort_by_key(|(is_about, _)| !is_about);
+        let id = named.into_iter().find_map(|(_, id)| id);
         id.ok_or_else(|| {
             let jobs = s
                 .jobs()
@@ -324,7 +337,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let cursor: Option<u64> = list::cursor(ask, &tag)?;
     let mut wanted = Wanted::of(ask)?;
     if let Some(text) = &wanted.subject {
-        wanted.subject = Some(named(app, ask, text).await?);
+        wanted.subject = Some(named(app, ask, text, &wanted.kinds).await?);
     }
     if let Some(since) = since {
         has_happened(app, since).await?;

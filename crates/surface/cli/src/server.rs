@@ -184,7 +184,15 @@ impl Server {
                 started.elapsed()
             );
         }
-        answer.map_err(Failure::from)
+        let is_list =
+            scoped && !Route::of(op).changes() && Route::of(op).path_params().next().is_none();
+        match answer.map_err(Failure::from) {
+            // For scripts it stays an empty list, as released; a note says why.
+            Err(e) if is_list && e.message().starts_with("there is no namespace") => {
+                Ok(serde_json::json!({"items": [], "next": null}))
+            }
+            answer => answer,
+        }
     }
 
     /// Whether it knows a job of this name or id; also when it does not say.

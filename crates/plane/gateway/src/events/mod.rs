@@ -142,6 +142,19 @@ impl Wanted {
     }
 }
 
+/// When the last event happened that a client has seen.
+async fn time_of_last(app: &App, ask: &Ask) -> Answered<Option<prism_types::TimeMs>> {
+    let Some(seq) = ask.last_event_id().and_then(|id| id.parse().ok()) else {
+        return Ok(None);
+    };
+    let last = app
+        .control
+        .store()
+        .get(event_key(seq).as_bytes(), None)
+        .await?;
+    Ok(last.and_then(|item| Some(decode_event(&item.key, &item.value).ok()?.at)))
+}
+
 /// The subject as events name it, of what has a name too. Of an id nothing has to be left but its events.
 async fn named(app: &App, ask: &Ask, text: &str, kinds: &[String]) -> Answered<String> {
     let head = text.split('.').next().unwrap_or_default();
@@ -150,16 +163,7 @@ async fn named(app: &App, ask: &Ask, text: &str, kinds: &[String]) -> Answered<S
     }
     let sight = ask.sight();
     // Who reconnects means what the name meant when it left.
-    let last = match ask.last_event_id().and_then(|id| id.parse().ok()) {
-        Some(seq) => {
-            app.control
-                .store()
-                .get(event_key(seq).as_bytes(), None)
-                .await?
-        }
-        None => None,
-    };
-    let then = last.and_then(|item| Some(decode_event(&item.key, &item.value).ok()?.at));
+    let then = time_of_last(app, ask).await?;
     let found = app.control.read(|s| {
         let (head, task) = text.rsplit_once('.').unwrap_or((text, ""));
         let job = s.job_called(head, &sight)?.map(|job| job.id().0);

@@ -284,20 +284,3 @@ fn records_of_the_version_before_are_read_and_written_anew() {
     let why = State::load([(b"meta".to_vec(), later)]).unwrap_err();
     assert!(why.why.contains("version 3"), "{}", why.why);
 }
-
-/// A filter refuses a kind that is not listed.
-#[test]
-fn every_kind_of_event_is_listed() {
-    let mut found = std::collections::BTreeSet::new();
-    let is_word =
-        |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/decide")).unwrap() {
-        let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
-        let kinds = source.split('"').filter(|text| {
-            text.split_once('.')
-                .is_some_and(|(a, b)| is_word(a) && is_word(b))
-        });
-        found.extend(kinds.map(str::to_owned));
-    }
-    assert_eq!(Vec::from_iter(found), prism_types::EVENT_KINDS);
-}

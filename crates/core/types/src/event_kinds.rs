@@ -1,4 +1,4 @@
-//! The kinds of events. A test of `prism-state` holds this list to its source.
+//! The kinds of events. A test of the gateway holds this list to the source of `prism-state`.
 
 /// All but the audit events, which are named after the operations of the API.
 pub const EVENT_KINDS: &[&str] = &[

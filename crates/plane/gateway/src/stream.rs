@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::answer;
 use crate::app::App;
+use crate::refuse::Refusal;
 
 /// Pieces that wait for the connection; a full queue makes the writer wait.
 const QUEUE: usize = 2;
@@ -40,6 +41,24 @@ pub(crate) struct Sink {
 /// The reader is gone.
 #[derive(Debug)]
 pub(crate) struct Gone;
+
+/// Why an answer ends early.
+pub(crate) enum Cut {
+    Gone,
+    Refused(Refusal),
+}
+
+impl From<Refusal> for Cut {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Gone> for Cut {
+    fn from(_: Gone) -> Self {
+        Self::Gone
+    }
+}
 
 impl Sink {
     /// Sends a piece.

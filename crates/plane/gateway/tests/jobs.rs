@@ -467,3 +467,25 @@ async fn health_metrics_and_the_document_need_no_token() {
     assert_eq!(document["info"]["version"], "1.2.3");
     server.ask(Request::get("/api/v1/openapi.json")).await.ok();
 }
+
+/// A filter refuses a kind that is not listed.
+#[test]
+fn every_kind_of_event_is_listed() {
+    let mut found = std::collections::BTreeSet::new();
+    let is_word =
+        |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
+    for file in std::fs::read_dir(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../core/state/src/decide"
+    ))
+    .unwrap()
+    {
+        let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        let kinds = source.split('"').filter(|text| {
+            text.split_once('.')
+                .is_some_and(|(a, b)| is_word(a) && is_word(b))
+        });
+        found.extend(kinds.map(str::to_owned));
+    }
+    assert_eq!(Vec::from_iter(found), prism_types::EVENT_KINDS);
+}

@@ -94,7 +94,7 @@ same "$(id a jobs '{"env": {"B": 2, "A": 1}, "command": "true", "job": "a"}')" $
 first=$(id b 'sandboxes/box/exec?stream=0&namespace=default' '{"argv":["true"],"cwd":"/"}')
 same "$(id b 'sandboxes/box/exec?namespace=default&stream=False' '{"cwd":"/","argv":["true"]}')" $first
 answers 422 sandboxes/box/exec -H 'idempotency-key: b' -d '{"argv":["false"]}'
-sb rm box; restart TERM; box; id b 'sandboxes/box/exec?stream=0&namespace=default' '{"argv":["true"],"cwd":"/"}' || true
+sb rm box; restart TERM; box; ask 'sandboxes/box/exec?stream=0&namespace=default' -H 'idempotency-key: b' -d '{"argv":["true"],"cwd":"/"}' | jq -e ".id == $first or .outcome == \"applied\""
 same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
     );
 }

@@ -19,7 +19,7 @@ use crate::accept::{EVENTS, JSON, LINES};
 use crate::app::App;
 use crate::ask::Ask;
 use crate::refuse::{Answered, Refusal};
-use crate::stream::{self, Gone, Sink};
+use crate::stream::{self, Cut, Sink};
 use crate::{answer, jobs, sse, tasks};
 
 /// Shortest time between two looks at a job that is followed.
@@ -120,24 +120,6 @@ struct Reader {
     /// Whether another pass may come after this one.
     goes_on: bool,
     kind: &'static str,
-}
-
-/// Why a pass ended early.
-enum Cut {
-    Gone,
-    Refused(Refusal),
-}
-
-impl From<Refusal> for Cut {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl From<Gone> for Cut {
-    fn from(_: Gone) -> Self {
-        Self::Gone
-    }
 }
 
 impl Reader {

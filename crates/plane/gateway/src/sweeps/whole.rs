@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use super::{gone, status_of, with_texts};
 use crate::app::App;
 use crate::refuse::{Answered, Refusal};
-use crate::stream::{Gone, Sink};
+use crate::stream::{Cut, Gone, Sink};
 use crate::tasks::{self, TaskRow};
 
 /// Bytes that are sent in one piece.
@@ -187,24 +187,6 @@ fn aggregate(found: &Found) -> String {
     };
     let result = found.result.as_deref().unwrap_or("null");
     with_texts(&view, &[("result", result)])
-}
-
-/// Why an answer ends early.
-enum Cut {
-    Gone,
-    Refused(Refusal),
-}
-
-impl From<Refusal> for Cut {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl From<Gone> for Cut {
-    fn from(_: Gone) -> Self {
-        Self::Gone
-    }
 }
 
 /// Text on its way, sent in pieces.

@@ -35,7 +35,7 @@ pg_ctl -s -D db -o "-h '' -k $PWD" -l log start; trap 'pg_ctl -s -D db stop' EXI
 fn redis() {
     same_inside(
         "redis",
-        r#"redis-server --port 0 --unixsocket s > log & for _ in $(seq 300); do [ -S s ] || sleep 0.1; done
+        r#"redis-server --port 0 --unixsocket s > log & for _ in $(seq 300); do redis-cli -s s ping > /dev/null 2>&1 && break; sleep 0.1; done
 redis-cli -s s incr n; redis-cli -s s shutdown save; wait; ls dump.rdb"#,
     );
 }
@@ -142,11 +142,12 @@ fn pandoc() {
     );
 }
 
+/// Which programs were started. How many lines a call takes depends on which process ran first.
 #[test]
 fn strace() {
     same_inside(
         "strace",
-        r#"strace -f -o log sh -c 'ls > /dev/null'; grep -c execve log"#,
+        r#"strace -f -o log sh -c 'ls > /dev/null'; grep -o 'execve("[^"]*"' log"#,
     );
 }
 

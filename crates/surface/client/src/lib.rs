@@ -11,6 +11,7 @@ mod channel;
 mod error;
 mod exec;
 mod jobs;
+mod list;
 mod nodes;
 mod raw;
 mod sandboxes;
@@ -25,13 +26,14 @@ pub use channel::Channel;
 pub use error::ClientError;
 pub use exec::{ExecOutput, ExecStream};
 pub use jobs::{Jobs, LogsQuery};
+pub use list::ListQuery;
 pub use nodes::Nodes;
 pub use raw::Ask;
 pub use sandboxes::{Files, Sandboxes};
 pub use stream::{ByteStream, EventStream, Lines};
 pub use sweeps::Sweeps;
 pub use tls::{Security, pin};
-pub use transport::{Client, ListQuery};
+pub use transport::Client;
 
 /// What a call answers.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;

@@ -1,12 +1,12 @@
-//! The rows about contents, outputs, secrets, volumes and pulls.
+//! The rows about contents, outputs, secrets, volumes and images.
 
 use prism_types::Noun;
 
 use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json};
-use crate::row::{CURSOR, LIMIT, NAMESPACE, WITHIN, param, row};
+use crate::row::{CURSOR, LIMIT, NAMESPACE, WITHIN, get, param, post, row};
 use crate::{
-    ContentsOffer, ImagePull, ImageView, MissingContent, Page, PullView, Role, SecretView,
-    TaskFiles, VolumeCreate, VolumeView,
+    ContentsOffer, ImageLoad, ImagePull, ImageView, MissingContent, Page, PullView, Role,
+    SecretView, TaskFiles, VolumeCreate, VolumeView,
 };
 
 const TASK: Param = param(
@@ -16,6 +16,24 @@ const TASK: Param = param(
 );
 
 pub(super) const ROUTES: &[Route] = &[
+    post(
+        Op::ImageLoad,
+        "/api/v1/images",
+        Noun::Images,
+        "load an image from the file system of a node's host",
+    )
+    .role(Role::Operator)
+    .takes(json::<ImageLoad>())
+    .created()
+    .answers(json::<ImageView>()),
+    get(
+        Op::ImageList,
+        "/api/v1/images",
+        Noun::Images,
+        "images on the nodes that are connected",
+    )
+    .query(&[LIMIT, CURSOR])
+    .answers(json::<Page<ImageView>>()),
     row(
         Method::Post,
         Op::ContentMissing,

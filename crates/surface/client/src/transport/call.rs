@@ -1,0 +1,103 @@
+//! What is to be sent.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Method;
+use serde::Serialize;
+
+use crate::url::Target;
+use crate::{ClientError, Result};
+
+/// A request before it is sent.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) method: Method,
+    pub(crate) target: Target,
+    pub(crate) body: Bytes,
+    pub(crate) content_type: Option<&'static str>,
+    /// Whether to send an idempotency key (made here unless given).
+    pub(crate) key: Option<String>,
+    /// Whether doing it twice is the same as once.
+    pub(crate) repeatable: bool,
+    /// How long the server may think, on top of the client's timeout.
+    pub(crate) patience: Duration,
+    pub(crate) headers: Vec<(&'static str, String)>,
+}
+
+impl Call {
+    pub(crate) fn get(target: Target) -> Self {
+        Self::new(Method::GET, target, Bytes::new(), None)
+    }
+
+    /// A change with an idempotency key.
+    pub(crate) fn change(method: Method, target: Target) -> Self {
+        let mut call = Self::new(method, target, Bytes::new(), None);
+        call.key = Some(fresh_key());
+        call
+    }
+
+    pub(crate) fn post(target: Target) -> Self {
+        Self::change(Method::POST, target)
+    }
+
+    /// With a JSON body.
+    pub(crate) fn json(mut self, body: &impl Serialize) -> Result<Self> {
+        self.body = serde_json::to_vec(body)
+            .map_err(|e| ClientError::Protocol {
+                address: self.target.as_str().to_owned(),
+                why: format!("the request cannot be written as JSON: {e}"),
+            })?
+            .into();
+        self.content_type = Some("application/json");
+        Ok(self)
+    }
+
+    /// With bytes.
+    pub(crate) fn raw(mut self, body: Bytes, content_type: &'static str) -> Self {
+        self.body = body;
+        self.content_type = Some(content_type);
+        self
+    }
+
+    pub(crate) fn keyed(mut self, key: Option<String>) -> Self {
+        if key.is_some() {
+            self.key = key;
+        }
+        self
+    }
+
+    pub(crate) fn patient(mut self, patience: Duration) -> Self {
+        self.patience = patience;
+        self
+    }
+
+    fn new(
+        method: Method,
+        target: Target,
+        body: Bytes,
+        content_type: Option<&'static str>,
+    ) -> Self {
+        Self {
+            method,
+            target,
+            body,
+            content_type,
+            key: None,
+            repeatable: true,
+            patience: Duration::ZERO,
+            headers: Vec::new(),
+        }
+    }
+}
+
+/// A new idempotency key: 128 random bits as hexadecimal digits.
+pub(crate) fn fresh_key() -> String {
+    let mut bytes = [0u8; 16];
+    // The system's generator does not fail once it is seeded; should it, the key is only less unusual.
+    if getrandom::fill(&mut bytes).is_err() {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        bytes = now.as_nanos().to_be_bytes();
+    }
+    bytes.iter().map(|b| format!("{b:02x}")).collect()
+}

@@ -201,3 +201,16 @@ same "$(run taken) $(run own) $(run own)" "not_applied own own"
 sb rm box; box; run own | grep -xE 'own|applied'; same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
     );
 }
+
+#[test]
+fn input_that_is_repeated_after_a_hang_up_arrives_once() {
+    bash(
+        r#"box; seq 140000 > input
+answers 200 sandboxes/box/exec -d '{"id": "a", "stdin": true, "argv": ["sh", "-c", "until [ -e go ]; do sleep 0.1; done; cat > got"]}'
+feed() { ask sandboxes/box/execs/a/input -f -H "idempotency-key: $1" --data-binary @input "${@:2}"; }
+# Until the buffers on the way are full, and the client gives up.
+for n in $(seq 40); do cat input >> sent; code=0; feed $n -m 2 || { code=$?; break; }; done; same $code 28
+inside 'touch go'; feed $n; ask 'sandboxes/box/execs/a/input?eof=true' -f -X POST; answers 200 'sandboxes/box/execs/a?wait=5m'
+inside 'cat got' | cmp - sent"#,
+    );
+}

@@ -35,3 +35,24 @@ same "$(ask webhooks | jq -c .items)" '[]'; answers 404 'webhooks/it?namespace=d
 answers 403 webhooks/own -X PUT -d "{\"url\": \"$(< url)\"}""#,
     );
 }
+
+#[test]
+fn the_old_receiver_of_a_moved_webhook_cannot_have_a_message_dropped() {
+    receiving(
+        r#"mkdir new; cp secret new; (cd new; exec $tools/bin/python $here/receiver.py) & soon test -s new/url
+touch hold; echo 410 > status-it; job it true; soon grep ^410 got
+prismctl webhook set it $(< new/url); rm hold; soon grep 'it: job.completed' new/got"#,
+    );
+}
+
+#[test]
+fn a_receiver_with_tls_gets_messages_once_its_certificate_is_trusted() {
+    bash(
+        r#"issue() { openssl req -x509 -newkey ed25519 -nodes -subj /CN=$1 -keyout $1.key -out $1.pem "${@:2}" 2> /dev/null; }
+issue root; issue web -CA root.pem -CAkey root.key -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE
+$tools/bin/python $here/receiver.py web.pem web.key & soon test -s url; prismctl webhook set it $(< url) > secret
+job it true; fails certificate prismctl webhook test it; test ! -e got
+SSL_CERT_FILE=$PWD/root.pem restart TERM; soon grep 'it: job.completed' got
+prismctl webhook set it $(sed s/localhost/127.0.0.1/ url); fails certificate prismctl webhook test it"#,
+    );
+}

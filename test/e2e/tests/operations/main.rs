@@ -1,5 +1,6 @@
 //! Promise: what people do with their servers over a year ends well, or is refused with the command that helps.
 
+mod clients;
 mod clocks;
 mod restarts;
 mod room;

@@ -1,0 +1,55 @@
+//! What a program on the HTTP API sees while machines fail.
+
+use super::{run, with_clock};
+
+/// `ask MACHINE PATH [FLAGS OF CURL]`, once `$token` is set.
+const ASK: &str = r#"ask() { curl -sSN -H "authorization: Bearer $token" "$(sed -n 's/^prismd is ready: //p' "$1.out")/api/v1/$2" "${@:3}"; }
+"#;
+
+fn asking(lines: &str) {
+    run(&[ASK, lines].concat());
+}
+
+#[test]
+fn a_wait_outlasts_the_leader() {
+    asking(
+        r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s1 .*leader' on s1 peer ls
+for m in s1 s2 s3; do on s1 node cordon $m; done; submit s1 --name it -- true
+ask s2 'jobs/it?wait=5m' -H 'via: 1.1 balancer' > waited & waiter=$!
+soon test -s waited; crash s1; soon on s2 node uncordon s2
+wait $waiter; says '"status":"COMPLETED"' cat waited"#,
+    );
+}
+
+#[test]
+fn an_event_source_is_not_made_to_give_up_by_a_node_that_is_away() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
+submit s1 --name it --wait -- echo hello; crash w1
+logs() { ask s1 jobs/it/logs -i -H 'accept: text/event-stream' "$@"; }
+soon says '^HTTP/1.1 503' logs
+logs -H 'cache-control: no-cache' -H 'sec-fetch-mode: cors' > answer; says '^HTTP/1.1 200' cat answer; says '^event: broken' cat answer"#,
+    );
+}
+
+#[test]
+fn outputs_on_a_node_that_is_away_are_to_be_asked_for_again() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
+ask s1 jobs -f -d '{"job": "it", "command": "echo hello > out", "outputs": ["out"]}'; on s1 job wait it; crash w1
+soon says '"retryable":true' ask s1 jobs/it/files; says '^HTTP/1.1 503' ask s1 'jobs/it/file?task=0&path=out' -i
+start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out'"#,
+    );
+}
+
+#[test]
+fn a_message_of_a_webhook_is_given_up_after_three_days_and_no_sooner() {
+    with_clock(
+        r#"ahead 0; first
+# The server's own address refuses it, and setting a webhook has its messages tried at once.
+again() { on s1 webhook set it "$(sed -n 's/^prismd is ready: //p' s1.out)/health" > /dev/null; on s1 webhook ls -o json; }
+again; works s1; soon says 'it answers 40' again
+ahead 71; for _ in $(seq 15); do says '"dropped": ?0' again; sleep 0.2; done
+ahead 73; soon says '"dropped": ?1' again; says 'it answers 40' on s1 events --kind webhook.dropped"#,
+    );
+}

@@ -10,6 +10,8 @@ mod document;
 mod filters;
 #[path = "http_api/streams.rs"]
 mod streams;
+#[path = "http_api/subjects.rs"]
+mod subjects;
 #[path = "http_api/webhooks.rs"]
 mod webhooks;
 

@@ -43,7 +43,7 @@ impl Sight {
     }
 
     /// Whether a name may mean something in this namespace.
-    pub(crate) fn looks_in(&self, namespace: &Name) -> bool {
+    pub fn looks_in(&self, namespace: &Name) -> bool {
         self.sees(namespace)
             && self
                 .within

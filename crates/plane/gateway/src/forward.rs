@@ -13,7 +13,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use prism_api::{Op, Route};
 use prism_control::Seats;
-use prism_types::{Reason, Rejection};
+use prism_types::{Id, Reason, Rejection};
 
 use crate::desk::Reach;
 use crate::refuse::{Answered, Refusal};
@@ -51,6 +51,8 @@ pub(crate) struct Again {
     body: Bytes,
     /// Whether the next leader may get it too: it only reads, or has a key under which it counts once.
     is_harmless: bool,
+    /// The id that has replaced the name in its path.
+    pub(crate) pinned: Option<Id>,
 }
 
 impl Again {
@@ -71,6 +73,7 @@ impl Again {
         let is_harmless = !route.changes() || has_key && !KEYS_OF_ONE_LEADER.contains(&route.op);
         let again = Self {
             is_harmless,
+            pinned: None,
             head,
             body: body.to_bytes(),
         };
@@ -84,6 +87,46 @@ impl Again {
                 .uri
                 .query()
                 .is_some_and(|query| query.split('&').any(|pair| pair.starts_with("wait=")))
+    }
+
+    /// The list and the name or id in `/api/v1/jobs/NAME/…`.
+    fn subject(&self) -> Option<(&str, &str)> {
+        let mut parts = self.head.uri.path().strip_prefix("/api/v1/")?.split('/');
+        parts.next().zip(parts.next())
+    }
+
+    /// A read of what its path names, unless that is an id.
+    pub(crate) fn lookup(&self) -> Option<Request<Body>> {
+        let (list, name) = self
+            .subject()
+            .filter(|(_, name)| name.parse::<Id>().is_err())?;
+        let namespace = self
+            .head
+            .uri
+            .query()?
+            .split('&')
+            .filter(|pair| pair.starts_with("namespace="));
+        let query: Vec<_> = namespace
+            .chain((list == "sweeps").then_some("summary=true"))
+            .collect();
+        let mut request = self.request();
+        *request.uri_mut() = format!("/api/v1/{list}/{name}?{}", query.join("&"))
+            .parse()
+            .ok()?;
+        Some(request)
+    }
+
+    pub(crate) fn pin(&mut self, id: Id) {
+        if let Some((list, name)) = self.subject()
+            && let Ok(uri) = self
+                .head
+                .uri
+                .to_string()
+                .replacen(&format!("/{list}/{name}"), &format!("/{list}/{id}"), 1)
+                .parse()
+        {
+            (self.head.uri, self.pinned) = (uri, Some(id));
+        }
     }
 
     /// Takes the time that has passed off a read's `wait`.

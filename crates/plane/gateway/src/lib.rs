@@ -30,6 +30,7 @@ mod effect;
 mod events;
 mod execs;
 mod explain;
+mod failover;
 mod files;
 mod forward;
 mod gossip_keys;

@@ -2,7 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
 use axum::http::header::{
@@ -18,25 +18,22 @@ use crate::app::{App, Entry};
 use crate::ask::Ask;
 use crate::client::Client;
 use crate::config::DiskRoom;
-use crate::desk::{Desk, Place};
+use crate::desk::Place;
 use crate::effect::Effect;
-use crate::forward::{Again, Lost};
+use crate::failover::{Handed, hand_on};
 use crate::heartbeat::Heartbeat;
 use crate::query::Query;
 use crate::refuse::{Answered, Refusal};
 use crate::server::Peer;
-use crate::{answer, auth, body, connections, desk, forward, health, idempotency, list, watch};
+use crate::{answer, auth, body, connections, desk, health, idempotency, list, watch};
 
-const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Where the connection of a request came from that is handed on.
-const X_FROM: HeaderName = HeaderName::from_static("x-prism-from");
+pub(crate) const X_FROM: HeaderName = HeaderName::from_static("x-prism-from");
 /// The client certificate that its connection has shown.
-const X_CLIENT: HeaderName = HeaderName::from_static("x-prism-client");
+pub(crate) const X_CLIENT: HeaderName = HeaderName::from_static("x-prism-client");
 /// When to try again on a full disk.
 const DISK_AGAIN: Millis = Millis(5_000);
-/// How long it is tried to hand a request on, and the pause between two attempts.
-const HAND_ON: Duration = Duration::from_secs(5);
-const HAND_ON_PAUSE: Duration = Duration::from_millis(50);
 /// Longest request id that is taken over from a client.
 const REQUEST_ID_MAX: usize = 128;
 /// An answer up to this many bytes is sent without asking for room; each connection sends one at a time.
@@ -160,7 +157,7 @@ async fn respond(
 async fn placed(
     entry: &Entry,
     route: Option<&'static Route>,
-    params: Params,
+    mut params: Params,
     request: Request<Body>,
     whence: (&str, &str),
 ) -> Answered<Response<Body>> {
@@ -191,7 +188,12 @@ async fn placed(
         Place::There(_) if entry.handed_on => return Err(desk.nobody()),
         Place::There(leader) => match hand_on(desk, row, leader, request, whence).await? {
             Handed::Answered(answer) => return Ok(answer),
-            Handed::Back(app, held) => (app, held.request()),
+            Handed::Back(app, held) => {
+                if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
+                    params.insert(0, ("id".to_owned(), id.to_string()));
+                }
+                (app, held.request())
+            }
         },
     };
     let request = desk::without_stale(request);
@@ -218,91 +220,6 @@ async fn placed(
         };
     }
     answer
-}
-
-/// What came of handing a request on.
-enum Handed {
-    Answered(Response<Body>),
-    /// This server leads by now.
-    Back(Arc<App>, Box<Again>),
-}
-
-/// Hands a request on to the leader; if it was not sent, and can be sent again, to whoever leads next.
-async fn hand_on(
-    desk: &Desk,
-    route: &Route,
-    leader: String,
-    mut request: Request<Body>,
-    whence: (&str, &str),
-) -> Answered<Handed> {
-    let effect = Effect::of(&mut request);
-    for (name, text) in [(X_REQUEST_ID, whence.0), (X_FROM, whence.1)] {
-        if let Ok(value) = HeaderValue::from_str(text) {
-            request.headers_mut().insert(name, value);
-        }
-    }
-    // From outside nobody says by a header who they are.
-    request.headers_mut().remove(X_CLIENT);
-    if let Some(client) = Client::of(&request)
-        && let Ok(value) = HeaderValue::from_str(&client.to_string())
-    {
-        request.headers_mut().insert(X_CLIENT, value);
-    }
-    let (mut request, mut again) = Again::hold(route, request).await?;
-    let mut leader = leader;
-    let began = Instant::now();
-    let (mut sent, mut end) = (began, began + HAND_ON);
-    loop {
-        let lost = match send(desk, &leader, request, again).await {
-            Ok(answer) => return effect.amend_answer(answer).await.map(Handed::Answered),
-            Err(lost) => lost,
-        };
-        if route.changes() && matches!(lost, Lost::Unknown(..)) {
-            effect.mark();
-        }
-        // A wait may be older than that when its leader is lost.
-        if !route.changes() && matches!(lost, Lost::Unknown(..)) && end == began + HAND_ON {
-            end = Instant::now() + HAND_ON;
-        }
-        let mut held = match lost {
-            Lost::Unsent(_, Some(held)) => held,
-            Lost::Unknown(_, Some(held)) if Instant::now() < end => held,
-            lost => return Err(forward::refusal(lost)),
-        };
-        if Instant::now() > end {
-            return Err(desk.nobody());
-        }
-        held.shorten_wait(std::mem::replace(&mut sent, Instant::now()).elapsed());
-        tokio::time::sleep(HAND_ON_PAUSE).await;
-        match desk.place().await? {
-            Place::There(next) => leader = next,
-            Place::Here(app) => return Ok(Handed::Back(app, held)),
-        }
-        request = held.request();
-        again = Some(held);
-    }
-}
-
-/// A wait is answered as things are when this server stops.
-async fn send(
-    desk: &Desk,
-    leader: &str,
-    request: Request<Body>,
-    again: Option<Box<Again>>,
-) -> Result<Response<Body>, Lost> {
-    let (to, waiting) = (
-        (leader, &desk.ground.seats),
-        again.as_ref().filter(|again| again.waits()).cloned(),
-    );
-    let sent = desk.forwarder.send(to, request, again);
-    let Some(mut waiting) = waiting else {
-        return sent.await;
-    };
-    if let Some(answer) = desk.stop.run_until_cancelled(sent).await {
-        return answer;
-    }
-    waiting.shorten_wait(Duration::MAX);
-    desk.forwarder.send(to, waiting.request(), None).await
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {

@@ -13,7 +13,7 @@ use prism_membership::{
     open_ring, seal_ring,
 };
 use prism_raft::RaftStore;
-use prism_state::{Command, GossipRecord, ServerRecord, ServerSeen, State};
+use prism_state::{Command, GossipRecord, ServerRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Id, Labels, Name, NodeId, Reason, Rejection};
 use sha2::{Digest, Sha256};
@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::autopilot::{self, Seen, Sight};
 use crate::joining::resolve;
+use crate::server_events::ServerEvents;
 
 /// How often it is looked at what has changed.
 const LOOK: Duration = Duration::from_secs(1);
@@ -297,37 +298,7 @@ fn known(state: &State) -> (Option<GossipRecord>, Vec<ServerRecord>) {
 #[derive(Default)]
 struct Lead {
     since: Option<Instant>,
-    told: BTreeMap<NodeId, MemberState>,
-}
-
-impl Lead {
-    /// Keeps an event of each server that gossip sees otherwise than before.
-    async fn tell(&mut self, control: &Control, servers: &[ServerRecord], members: &[Member]) {
-        for member in members.iter().filter(|m| !m.me) {
-            if servers.iter().all(|s| s.id != member.id) {
-                continue;
-            }
-            let before = self.told.insert(member.id, member.state);
-            let seen = match (before, member.state) {
-                (before, now) if before == Some(now) => continue,
-                // What is well when one begins to look is no news.
-                (None | Some(MemberState::Suspect), MemberState::Alive) => continue,
-                (Some(_), MemberState::Alive) => ServerSeen::Back,
-                (_, MemberState::Suspect) => ServerSeen::Suspect,
-                (_, MemberState::Down) => ServerSeen::Failed,
-                (_, MemberState::Left) => ServerSeen::Left,
-            };
-            let id = member.id;
-            tracing::warn!(server = %id, ?seen, "gossip: a server is seen otherwise");
-            if let Err(why) = control
-                .propose(Command::NoteServer { id, seen }, None)
-                .await
-            {
-                tracing::warn!(%why, "what gossip says of a server was not kept");
-                self.told.remove(&id);
-            }
-        }
-    }
+    events: ServerEvents,
 }
 
 /// The servers as consensus and gossip see them, for the rule.
@@ -468,7 +439,7 @@ async fn look(
     };
     let since = *lead.since.get_or_insert_with(Instant::now);
     let members = rumours.members().await;
-    lead.tell(control, &servers, &members).await;
+    lead.events.tell(control, &servers, &members).await;
     let limit = rumours.setting.remove_gone_after;
     let ids = servers.iter().map(|server| server.id);
     let with_files: Vec<NodeId> = control

@@ -32,6 +32,7 @@ mod recover;
 mod remembered;
 mod retention;
 mod seat;
+mod server_events;
 mod servers;
 mod session;
 mod strict;

@@ -48,6 +48,8 @@ pub struct Events {
     client: Client,
     query: EventsQuery,
     stream: EventStream,
+    /// The last id, by which a name keeps its meaning.
+    last: Option<u64>,
 }
 
 impl Events {
@@ -59,12 +61,13 @@ impl Events {
         loop {
             match self.stream.next().await {
                 Ok(Some(event)) => {
-                    self.query.since = Some(event.seq);
+                    self.last = Some(event.seq);
                     return Ok(event);
                 }
                 Ok(None) | Err(ClientError::Lost { .. }) => {
-                    self.query.since = self.query.since.max(self.stream.place);
-                    self.stream = open(&self.client, &self.query).await?;
+                    self.last = self.last.max(self.stream.place);
+                    self.query.since = self.query.since.max(self.last);
+                    self.stream = open(&self.client, &self.query, self.last).await?;
                 }
                 Err(e) => return Err(e),
             }
@@ -72,8 +75,10 @@ impl Events {
     }
 }
 
-async fn open(client: &Client, query: &EventsQuery) -> Result<EventStream> {
-    let call = Call::get(query.target().flag("follow", true));
+async fn open(client: &Client, query: &EventsQuery, last: Option<u64>) -> Result<EventStream> {
+    let mut call = Call::get(query.target().flag("follow", true));
+    call.headers
+        .extend(last.map(|id| ("last-event-id", id.to_string())));
     let response = client.send(call).await?;
     Ok(EventStream::new(ByteStream::new(client.clone(), response)))
 }
@@ -164,8 +169,9 @@ impl Client {
     /// # Errors
     /// As the server says, or when it cannot be reached.
     pub async fn events_follow(&self, query: EventsQuery) -> Result<Events> {
-        let stream = open(self, &query).await?;
+        let stream = open(self, &query, None).await?;
         Ok(Events {
+            last: None,
             client: self.clone(),
             query,
             stream,

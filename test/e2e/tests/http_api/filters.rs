@@ -35,8 +35,3 @@ until [ "$next" = null ]; do answers 200 "events?order=desc&limit=5&kind=job,tas
 same "$(tac back)" "$(ask 'events?kind=job&kind=task' | jq '.items[].seq')""#,
     );
 }
-
-#[test]
-fn the_kind_says_which_thing_of_a_name_is_meant() {
-    bash(r#"box; job box true; ask 'events?subject=box&kind=sandbox' | grep sandbox.created"#);
-}

@@ -11,17 +11,6 @@ fn asking(lines: &str) {
 }
 
 #[test]
-fn a_wait_outlasts_the_leader() {
-    asking(
-        r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s1 .*leader' on s1 peer ls
-for m in s1 s2 s3; do on s1 node cordon $m; done; submit s1 --name it -- true
-ask s2 'jobs/it?wait=5m' -H 'via: 1.1 balancer' > waited & waiter=$!
-soon test -s waited; crash s1; soon on s2 node uncordon s2
-wait $waiter; says '"status":"COMPLETED"' cat waited"#,
-    );
-}
-
-#[test]
 fn an_event_source_is_not_made_to_give_up_by_a_node_that_is_away() {
     asking(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
@@ -51,5 +40,30 @@ again() { on s1 webhook set it "$(sed -n 's/^prismd is ready: //p' s1.out)/healt
 again; works s1; soon says 'it answers 40' again
 ahead 71; for _ in $(seq 15); do says '"dropped": ?0' again; sleep 0.2; done
 ahead 73; soon says '"dropped": ?1' again; says 'it answers 40' on s1 events --kind webhook.dropped"#,
+    );
+}
+
+#[test]
+fn a_wait_stays_with_its_job_from_leader_to_leader() {
+    asking(
+        r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s1 .*leader' on s1 peer ls
+for m in s1 s2 s3; do on s1 node cordon $m; done; submit s1 --name it -- false
+declare -A waiter; for m in s2 s3; do ask $m 'jobs/it?wait=5m' -H 'via: 1.1 balancer' > $m.waited & waiter[$m]=$!; done
+soon test -s s2.waited -a -s s3.waited; submit s1 --name it -- true; crash s1
+soon says '^s[23] .*leader' on s2 peer ls; serve s1
+second=s2 third=s3; says '^s2 .*leader' on s2 peer ls || second=s3 third=s2
+# Until the next sign of life: longer than a request is handed on for.
+size=$(wc -c < $third.waited); has_grown() { [ $(wc -c < $third.waited) -gt $size ]; }; soon has_grown
+crash $second; soon on $third node uncordon $third
+wait ${waiter[$third]}; says '"status":"FAILED"' cat $third.waited"#,
+    );
+}
+
+#[test]
+fn a_server_is_told_to_be_back_by_another_leader_than_missed_it() {
+    run(
+        r#"first; servers s1 s2 s3; soon says '^s3 .*alive' on s1 peer ls
+crash s3; soon says 'server.(suspect|failed).*s3' on s1 events --kind server
+crash s1; boot s3 --api=127.0.0.1:0; soon says 'server.back.*s3' on s2 events --kind server"#,
     );
 }

@@ -56,7 +56,7 @@ pub(super) fn advance(d: &mut Draft<'_>, id: Id, progress: &WebhookProgress) -> 
         d.event_in(
             &old.namespace,
             "webhook.dropped",
-            Subject::Cluster,
+            Subject::Namespace(old.namespace.clone()),
             format!("webhook {} gave up {why}", old.name),
         );
     }

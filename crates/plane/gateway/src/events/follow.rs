@@ -8,7 +8,7 @@ use prism_api::EventView;
 use prism_state::RemovedEvents;
 use prism_types::{Reason, TimeMs};
 
-use super::{RANGE_ITEMS, Wanted, read};
+use super::{RANGE_ITEMS, Wanted, named, read};
 use crate::accept::{EVENTS, JSON};
 use crate::app::App;
 use crate::ask::Ask;
@@ -48,7 +48,7 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
     }
 }
 
-pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Response<Body> {
+pub(super) async fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Response<Body> {
     let client = sse::Client::of(&ask.headers);
     let names = ask
         .query
@@ -60,6 +60,9 @@ pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Re
         });
     let follower = Follower {
         app: app.clone(),
+        owes_position: wanted.name.is_some()
+            && ask.last_event_id().is_none()
+            && ask.query.text("since").is_some(),
         wanted,
         client,
         has_positions: client == sse::Client::EventSource || ask.query.text("names").is_some(),
@@ -71,7 +74,7 @@ pub(super) fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Re
     let position = if has_place {
         "\n".into()
     } else {
-        follower.position(from.saturating_sub(1))
+        follower.position(named::position(app, &follower.wanted, from.saturating_sub(1)).await)
     };
     let hello = [b": events follow\n", &*position].concat();
     stream::answer(app, EVENTS, move |sink| follower.send(hello, from, sink))
@@ -82,6 +85,8 @@ struct Follower {
     wanted: Wanted,
     client: sse::Client,
     has_positions: bool,
+    /// `since` does not say what a name has meant; an id does.
+    owes_position: bool,
     named: bool,
     unnamed: bool,
 }
@@ -96,7 +101,7 @@ impl Follower {
         }
     }
 
-    async fn send(self, mut text: Vec<u8>, mut from: u64, sink: Sink) {
+    async fn send(mut self, mut text: Vec<u8>, mut from: u64, sink: Sink) {
         let app = &self.app;
         let mut changed = app.control.changed();
         let mut told = from.saturating_sub(1);
@@ -118,7 +123,7 @@ impl Follower {
             }
             from = events.next;
             for event in &events.wanted {
-                told = event.seq;
+                (told, self.owes_position) = (event.seq, false);
                 let names = self
                     .named
                     .then_some(&*event.kind)
@@ -128,7 +133,14 @@ impl Follower {
             }
             if from > told.saturating_add(PASSED_MAX) {
                 told = from - 1;
-                text.extend(self.position(told));
+                if named::holds_at(app, &self.wanted, told).await {
+                    text.extend(self.position(told));
+                }
+            }
+            if !events.is_full && std::mem::take(&mut self.owes_position) {
+                text.extend(
+                    self.position(named::position(app, &self.wanted, from.saturating_sub(1)).await),
+                );
             }
             if !text.is_empty() && sink.send(std::mem::take(&mut text).into()).await.is_err() {
                 return;

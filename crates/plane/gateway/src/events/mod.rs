@@ -2,6 +2,7 @@
 
 mod follow;
 mod kinds;
+mod named;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use prism_state::{
     decode_meta, event_key, events_prefix, history_key, meta_key,
 };
 use prism_store::{Key, KeyRange};
-use prism_types::{Id, Reason, TokenId, nearest};
+use prism_types::{Reason, TokenId};
 
 use crate::answer;
 use crate::app::App;
@@ -76,6 +77,8 @@ fn view(record: EventRecord) -> EventView {
 /// Which events are wanted, and there for whoever asks.
 pub(crate) struct Wanted {
     subject: Option<String>,
+    /// What the subject was asked for by, unless by its id.
+    name: Option<String>,
     kinds: Vec<String>,
     period: list::Period,
     sight: Sight,
@@ -92,6 +95,7 @@ impl Wanted {
         };
         Self {
             subject: None,
+            name: None,
             kinds,
             period: list::Period::default(),
             sight,
@@ -104,7 +108,8 @@ impl Wanted {
         let text = |name| ask.query.text(name).map(str::to_owned);
         let caller = ask.caller.as_ref();
         let wanted = Self {
-            subject: text("subject"),
+            subject: text("subject").map(|id| id.to_ascii_lowercase()),
+            name: text("subject").filter(|text| !named::is_id(text)),
             kinds: ask
                 .query
                 .words("kind")
@@ -140,85 +145,6 @@ impl Wanted {
             && (self.kinds.is_empty() || self.kinds.iter().any(|k| within(&event.kind, k)))
             && self.period.has(Some(event.at))
     }
-}
-
-/// When the last event happened that a client has seen.
-async fn time_of_last(app: &App, ask: &Ask) -> Answered<Option<prism_types::TimeMs>> {
-    let Some(seq) = ask.last_event_id().and_then(|id| id.parse().ok()) else {
-        return Ok(None);
-    };
-    let last = app
-        .control
-        .store()
-        .get(event_key(seq).as_bytes(), None)
-        .await?;
-    Ok(last.and_then(|item| Some(decode_event(&item.key, &item.value).ok()?.at)))
-}
-
-/// The subject as events name it, of what has a name too. Of an id nothing has to be left but its events.
-async fn named(app: &App, ask: &Ask, text: &str, kinds: &[String]) -> Answered<String> {
-    let head = text.split('.').next().unwrap_or_default();
-    if head.parse::<Id>().is_ok() || text == "cluster" {
-        return Ok(text.to_ascii_lowercase());
-    }
-    let sight = ask.sight();
-    // Who reconnects means what the name meant when it left.
-    let then = time_of_last(app, ask).await?;
-    let found = app.control.read(|s| {
-        let (head, task) = text.rsplit_once('.').unwrap_or((text, ""));
-        let job = s.job_called(head, &sight)?.map(|job| job.id().0);
-        let job = then
-            .and_then(|then| s.job_as_of(head, &sight, then))
-            .or(job);
-        let job = job.or_else(|| Some(s.find_removed("job", head, &sight)?.id));
-        let job = job.and_then(|id| match task {
-            "" => Some(id.to_string()),
-            _ => Some(format!("{id}.{}", task.parse::<u32>().ok()?)),
-        });
-        let sandbox = || {
-            let earlier = then.and_then(|then| s.sandbox_as_of(text, &sight, then));
-            Some(
-                earlier
-                    .or_else(|| Some(s.last_sandbox(text, &sight)?.id.0))?
-                    .to_string(),
-            )
-        };
-        let node = || s.find_node(text).map(|n| n.record().id.to_string()).ok();
-        let namespace = || {
-            s.find_namespace(text, &sight)
-                .is_ok()
-                .then(|| text.to_owned())
-        };
-        // Of several things with one name, that which the kinds are about.
-        let is_about = |families: &[&str]| {
-            kinds
-                .iter()
-                .any(|kind| families.iter().any(|family| within(kind, family)))
-        };
-        let mut named = [
-            (is_about(&["job", "task", "sweep"]), job),
-            (is_about(&["sandbox"]), sandbox()),
-            (is_about(&["node", "member", "server"]), node()),
-            (is_about(&["namespace", "secret", "webhook"]), namespace()),
-        ];
-        named.sort_by_key(|(is_about, _)| !is_about);
-        let id = named.into_iter().find_map(|(_, id)| id);
-        id.ok_or_else(|| {
-            let jobs = s
-                .jobs()
-                .rev()
-                .take(1_000)
-                .filter(|j| sight.sees(&j.spec().namespace));
-            let jobs = jobs.map(|j| j.spec().name.as_str());
-            let nodes = s.nodes().map(|n| n.record().name.as_str());
-            let near = nearest(text, jobs.chain(nodes));
-            let near = near.map_or(String::new(), |near| format!("; did you mean {near:?}?"));
-            Refusal::not_found(format!(
-                "there is no job, task, sandbox, node or namespace {text:?}{near}"
-            ))
-        })
-    });
-    found.await
 }
 
 /// Whether a dotted text is what was asked for, or beneath it: a task of the job, a kind of the family.
@@ -336,12 +262,14 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let last = ask
         .last_event_id()
         .map(|id| id.parse().map_err(|_| crate::sse::foreign_id()));
-    let since = last.transpose()?.or(ask.query.number("since"));
+    let last = last.transpose()?;
+    let since = last.or(ask.query.number("since"));
     let tag = list::tag(ask, "v", "desc");
     let cursor: Option<u64> = list::cursor(ask, &tag)?;
     let mut wanted = Wanted::of(ask)?;
-    if let Some(text) = &wanted.subject {
-        wanted.subject = Some(named(app, ask, text, &wanted.kinds).await?);
+    if let Some(name) = &wanted.name {
+        // Not `since`: programs note a number, submit, and then ask by the name.
+        wanted.subject = Some(named::resolve(app, &wanted, name, cursor.or(last)).await?);
     }
     if let Some(since) = since {
         has_happened(app, since).await?;
@@ -358,12 +286,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         }
         // Without a place to start from, only what happens from now on.
         let begin = ask.query.number("created_after").map_or(end, |_| 0);
-        return Ok(follow::answer(
-            app,
-            ask,
-            wanted,
-            since.max(cursor).map_or(begin, after),
-        ));
+        return Ok(follow::answer(app, ask, wanted, since.max(cursor).map_or(begin, after)).await);
     }
     let limit = list::limit(ask)?;
     let from = cursor.filter(|_| !is_backwards).or(since).map_or(0, after);

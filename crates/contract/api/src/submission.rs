@@ -274,7 +274,7 @@ fn search() -> Value {
             "bayes": count("points, each chosen by the results before it", 1, LEARNED_MAX),
             "hyperband": object("many with little of a resource, the best with more", &["resource", "max"], hyperband),
             "population": object("population based training", &["size", "generations"], population),
-            "seed": {"type": "integer", "minimum": 0, "description": "the same draws for the same seed"},
+            "seed": {"description": "the same draws for the same seed: a whole number from 0, or {written: its digits as a text}"},
         }),
     )
 }

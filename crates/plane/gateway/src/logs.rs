@@ -214,6 +214,9 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         task.attempt, task.index
     );
     let ran = ran(app, task).await;
+    if let Some((id, _)) = &ran {
+        app.await_node(*id).await;
+    }
     if let Some((id, name)) = &ran
         && app.control.node(*id).is_none()
     {

@@ -40,8 +40,15 @@ impl Query {
             if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
                 continue;
             }
-            let value = checked(param, pair.contains('='), value)?;
             let may_repeat = matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_));
+            // Not taken for no filter: a script with an unset variable would get everything.
+            if may_repeat && value.is_empty() {
+                return Err(wrong(
+                    param.name,
+                    "is empty; give it a value, or leave it out",
+                ));
+            }
+            let value = checked(param, pair.contains('='), value)?;
             if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
                 return Err(wrong(
                     param.name,

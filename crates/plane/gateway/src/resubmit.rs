@@ -50,6 +50,9 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
                 .into_iter()
                 .for_each(keep_spelling);
         }
+        body.pointer_mut("/search/seed")
+            .into_iter()
+            .for_each(keep_spelling);
         inner(body.pointer_mut("/search/list"))
             .flat_map(|point| inner(Some(point)))
             .for_each(keep_spelling);

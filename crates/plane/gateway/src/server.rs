@@ -144,6 +144,8 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
         };
         tokio::spawn(guest.received(tuned(stream), face.clone(), graceful.watcher()));
     }
+    // A balancer takes another server at a refused connection; one that waits in the backlog would be reset.
+    drop(listener);
     if tokio::time::timeout(drain, graceful.shutdown())
         .await
         .is_err()

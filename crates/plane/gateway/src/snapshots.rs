@@ -92,7 +92,9 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
         s.find_removed("snapshot", text, &sight)
             .map(RemovedRecord::rejection)
     };
+    // A silent node may have a newer one of the name.
     if all.is_empty()
+        && (silent == 0 || text.parse::<prism_types::Id>().is_ok())
         && let Some(why) = app.control.read(removed).await
     {
         return Err(Refusal::from(why).detail("field", "snapshot"));

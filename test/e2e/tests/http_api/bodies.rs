@@ -165,8 +165,8 @@ same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
 fn a_sweep_is_the_same_after_its_keys_were_sorted_and_its_numbers_parsed() {
     bash(
         r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "a": [1234567890123456789]}'
-answers 201 sweeps -d '{"sweep": "it", "command": "echo {args}", "timeout": 300.5, "search": {"random": 1}, "space": '"$space}"; over it
-first=$(ask jobs/it/logs); ask sweeps/it/submission | jq -S . | answers 201 sweeps -d @-; over it
+answers 201 sweeps -d '{"sweep": "it", "command": "echo {args}", "timeout": 300.5, "search": {"random": 1, "seed": 4611686018427387905}, "space": '"$space}"; over it
+first=$(ask jobs/it/logs); ask sweeps/it/submission | node -p 'JSON.stringify(JSON.parse(fs.readFileSync(0)))' | jq -S . | answers 201 sweeps -d @-; over it
 same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
     );
 }

@@ -35,3 +35,11 @@ until [ "$next" = null ]; do answers 200 "events?order=desc&limit=5&kind=job,tas
 same "$(tac back)" "$(ask 'events?kind=job&kind=task' | jq '.items[].seq')""#,
     );
 }
+
+#[test]
+fn a_sandbox_that_is_deleted_as_it_runs_is_told_as_deleted() {
+    bash(
+        r#"box; answers 200 sandboxes/box -X DELETE
+told() { same "$(ask 'events?kind=sandbox.stopped,sandbox.deleted' | jq -r '.items[].kind' | xargs)" 'sandbox.stopped sandbox.deleted'; }; soon told"#,
+    );
+}

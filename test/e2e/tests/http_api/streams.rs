@@ -183,6 +183,9 @@ XDG_CONFIG_HOME=$PWD/second prismd --name=second $(grep -o -m1 -e '--join=[^ ]*'
 api=http://127.0.0.1:$port/api/v1; soon answers 200 jobs/it/logs -I -H 'x-request-id: one'
 same "$(header x-request-id)$(header content-length)" one
 ask 'jobs/it?wait=10m' -H 'via: 1.1 balancer' > waited & soon test -s waited
-kill $second; wait $!; same "$(jq -r .status waited)" RUNNING"#,
+waiter=$!; ask 'events?follow=true' > stream & soon test -s stream
+kill $second; wait $waiter; same "$(jq -r .status waited)" RUNNING
+# The stream keeps it for a while, in which a balancer is to be refused.
+ends 7 ask jobs"#,
     );
 }

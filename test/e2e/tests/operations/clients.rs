@@ -67,3 +67,13 @@ crash s3; soon says 'server.(suspect|failed).*s3' on s1 events --kind server
 crash s1; boot s3 --api=127.0.0.1:0; soon says 'server.back.*s3' on s2 events --kind server"#,
     );
 }
+
+#[test]
+fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
+take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box -f -X DELETE; halt w1
+says 'did not answer|that is offline' ask s1 sandboxes -d '{"snapshot": "base"}'"#,
+    );
+}

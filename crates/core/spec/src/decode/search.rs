@@ -12,6 +12,16 @@ use crate::values::{get, object, values};
 const WHAT: &str = "grid, or {random: N, seed: S}, {list: [...]}, {bayes: N}, {hyperband: {resource, max}} or {population: {size, generations}}";
 const DRAWING: [&str; 4] = ["random", "bayes", "hyperband", "population"];
 
+/// A number, or its digits where a client would round it.
+fn seed(c: &Cursor<'_>) -> Result<i64, SpecError> {
+    let written = c
+        .get("written")
+        .and_then(|text| text.as_text()?.parse().ok());
+    written
+        .filter(|seed| *seed >= 0)
+        .map_or_else(|| c.whole(0, i64::MAX), Ok)
+}
+
 /// The space and the search; a grid where nothing is said.
 pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Search), SpecError> {
     let said = top.get("search");
@@ -22,9 +32,7 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
             return Err(c.error(format!("expected {WHAT}, found {}", quoted(word))));
         }
         c.only(WHAT, &[&["grid", "list", "seed"][..], &DRAWING].concat())?;
-        let seed = c
-            .get("seed")
-            .map_or(Ok(0), |seed| seed.whole(0, i64::MAX))?;
+        let seed = c.get("seed").map_or(Ok(0), |c| seed(&c))?;
         plan.seed = seed.unsigned_abs();
         if let Some(list) = c.get("list") {
             plan.given = given(&list, &mut parameters)?;

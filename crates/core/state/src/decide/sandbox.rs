@@ -228,6 +228,9 @@ pub(super) fn end(
         _ => "sandbox.stopped",
     };
     d.event(kind, Subject::Sandbox(sandbox.id), reason, message.clone());
+    if sandbox.is_deleted() || message == DELETED {
+        tell_deleted(d, sandbox.id);
+    }
     d.changes.push(Change::Sandbox(SandboxRecord {
         state,
         reason,
@@ -240,6 +243,15 @@ pub(super) fn end(
         finished: Some(d.now),
         ..sandbox.clone()
     }));
+}
+
+fn tell_deleted(d: &mut Draft<'_>, id: SandboxId) {
+    d.event(
+        "sandbox.deleted",
+        Subject::Sandbox(id),
+        None,
+        "its files are removed".to_owned(),
+    );
 }
 
 /// Begins to end a sandbox; one that is not placed is over at once.
@@ -273,12 +285,7 @@ pub(super) fn delete(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejectio
     let sandbox = known(d, id)?;
     if sandbox.is_kept() {
         let reason = sandbox.reason.or(Some(Reason::Cancelled));
-        d.event(
-            "sandbox.deleted",
-            Subject::Sandbox(id),
-            None,
-            "its files are removed".to_owned(),
-        );
+        tell_deleted(d, id);
         d.changes.push(Change::Sandbox(SandboxRecord {
             reason,
             message: DELETED.to_owned(),

@@ -269,7 +269,7 @@ fn search() -> Value {
         &[],
         json!({
             "grid": {"type": "boolean"},
-            "list": {"type": "array", "items": {"type": "object"}, "minItems": 1},
+            "list": {"type": "array", "items": {"type": "object", "additionalProperties": true}, "minItems": 1},
             "random": count("points at random", 1, POINTS_MAX),
             "bayes": count("points, each chosen by the results before it", 1, LEARNED_MAX),
             "hyperband": object("many with little of a resource, the best with more", &["resource", "max"], hyperband),

@@ -40,7 +40,11 @@ pub(crate) fn identity_with(point: &str, by_value: &[String]) -> String {
         .filter(|(name, value)| value.contains(['e', 'E']) || by_value.contains(name))
     {
         if let Ok(number) = value.parse::<f64>() {
-            *value = Value::from(number).to_string();
+            // JSON's writer would keep the exponent of a small one.
+            *value = match number.fract() == 0.0 {
+                true => Value::from(number).to_string(),
+                false => number.to_string(),
+            };
         }
     }
     values.sort();

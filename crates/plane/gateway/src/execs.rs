@@ -484,7 +484,13 @@ pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answer
             .stop
             .run_until_cancelled(place.node.exec_info(place.id, exec, wait))
             .await;
-        info = later.and_then(Result::ok).unwrap_or(info);
+        info = match later {
+            Some(Err(why)) if why.reason == Reason::Lost && !app.stop.is_cancelled() => {
+                let why = "the connection to its node broke during the wait; ask again";
+                return Err(Refusal::new(Reason::Lost, why).retryable());
+            }
+            later => later.and_then(Result::ok).unwrap_or(info),
+        };
     }
     if let Some(report) = &mut info.report {
         say_why_cut(app, place.id, report).await;

@@ -75,7 +75,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         .ok()
     {
         Some(Err(why))
-            if is_superseded
+            if is_superseded && !why.rejection.retryable
                 || (was_over && all_attempts || last.is_some())
                     && why.rejection.reason == Reason::WrongState =>
         {
@@ -235,7 +235,11 @@ impl Follower {
         self.task()
             .await
             .zip(attempt)
-            .is_some_and(|(task, attempt)| u64::from(task.attempt) > attempt)
+            .is_some_and(|(task, attempt)| {
+                let is_to_come =
+                    task.state == prism_types::TaskState::Queued && self.ask.query.flag("follow");
+                u64::from(task.attempt) + u64::from(is_to_come) > attempt
+            })
     }
 
     async fn run(
@@ -259,7 +263,7 @@ impl Follower {
                 Err(why) if self.job.is_some() && why.rejection.reason == Reason::WrongState => {
                     break;
                 }
-                Err(why) if is_superseded => {
+                Err(why) if is_superseded && !why.rejection.retryable => {
                     send(
                         sink,
                         sse::event("", "gap", &json!({"message": why.rejection.message})),

@@ -1,15 +1,20 @@
 //! Output of tasks and execs as raw bytes, from an offset, followed while it grows.
 
+mod locate;
+
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
+pub(crate) use locate::error_of;
+use locate::ran;
 use prism_link::{Chunk, LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
 
+use crate::accept::{BYTES, EVENTS};
 use crate::answer::{X_ATTEMPT, X_OFFSET};
 use crate::app::App;
 use crate::ask::Ask;
@@ -112,9 +117,13 @@ impl Source {
             let all = app
                 .control
                 .read(|s| s.nodes().map(|n| n.record().id).collect());
-            if let (nodes, true) = with_output_first(app, all.await, task).await {
-                self.tap.node = app.control.node(nodes[0]).ok_or("its node has gone")?;
-            }
+            let (nodes, _) = locate::earlier(app, all.await, task)
+                .await
+                .map_err(|why| why.rejection.message.clone())?;
+            self.tap.node = nodes
+                .iter()
+                .find_map(|id| app.control.node(*id))
+                .ok_or("its node has gone")?;
         }
         Ok(!is_to_come)
     }
@@ -209,23 +218,13 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let follow = ask.query.flag("follow");
     let (task, nodes) = attempt(app, ask, follow).await?;
     let offset = ask.query.number("offset").unwrap_or(0);
-    let of = format!(
-        "the output of attempt {} of task {}",
-        task.attempt, task.index
-    );
+    let of = locate::output_of(task);
     let ran = ran(app, task).await;
-    if let Some((id, _)) = &ran {
+    if let Some((id, name)) = &ran {
         app.await_node(*id).await;
-    }
-    if let Some((id, name)) = &ran
-        && app.control.node(*id).is_none()
-    {
-        return Err(Refusal::new(
-            Reason::Lost,
-            format!("{of} is on node {name}, which is not connected; try again when it is back: prismctl node info {name}"),
-        )
-        .retryable()
-        .detail("node", name.as_str()));
+        if app.control.node(*id).is_none() {
+            return Err(locate::not_connected(task, "is", name));
+        }
     }
     let on = app.control.read(|s| {
         s.job(task.job)?
@@ -242,8 +241,9 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let nodes = match ran {
         Some(_) => nodes,
         None => {
-            let (nodes, is_found) = with_output_first(app, nodes, task).await;
-            if !follow && !is_found && nodes.iter().any(|id| app.control.node(*id).is_none()) {
+            let (nodes, may_be_lost) = locate::earlier(app, nodes, task).await?;
+            // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
+            if may_be_lost && (!follow || ask.prefers(&[BYTES, EVENTS]) == EVENTS) {
                 return Err(Refusal::not_found(format!(
                     "no node that is connected has {of}: it printed nothing, or ran on one that is away; see prismctl node ls"
                 )));
@@ -276,59 +276,6 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         }
     }
     Err(missing)
-}
-
-/// Where an earlier attempt ran is not kept, and a node that never had it answers as for one that printed nothing.
-/// Also answers whether any has some.
-async fn with_output_first(
-    app: &App,
-    mut nodes: Vec<NodeId>,
-    task: TaskRef,
-) -> (Vec<NodeId>, bool) {
-    for at in 0..nodes.len() {
-        let Some(node) = app.control.node(nodes[at]) else {
-            continue;
-        };
-        for stream in [Stream::Stdout, Stream::Stderr] {
-            let first = node.output(LogOf::Task(task), stream, 0, 1, None).await;
-            if first.is_ok_and(|chunk| !chunk.data.is_empty()) {
-                nodes.swap(0, at);
-                return (nodes, true);
-            }
-        }
-    }
-    (nodes, false)
-}
-
-/// The error in an attempt's standard error, if that is short and its node is quickly found.
-pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
-    const MOST: usize = 256 << 10;
-    let read = async {
-        let all = app
-            .control
-            .read(|s| s.nodes().map(|n| n.record().id).take(64).collect());
-        let (nodes, _) = with_output_first(app, all.await, task).await;
-        let node = app.control.node(*nodes.first()?)?;
-        let read = node.output(LogOf::Task(task), Stream::Stderr, 0, MOST, None);
-        read.await
-            .ok()
-            .filter(|chunk| chunk.end && !chunk.data.is_empty())
-    };
-    let chunk = tokio::time::timeout(Duration::from_secs(1), read)
-        .await
-        .ok()??;
-    let told = prism_types::telling_words(&String::from_utf8_lossy(&chunk.data));
-    Some(told.chars().take(300).collect())
-}
-
-/// The node that an attempt is or was on, as long as it is the task's last one.
-async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
-    let ran = app.control.read(|s| {
-        let at = s.task(task.job, task.index)?;
-        let node = s.node(at.node.filter(|_| at.attempt == task.attempt)?)?;
-        Some((node.record().id, node.record().name.to_string()))
-    });
-    ran.await
 }
 
 /// The last; but who comes to follow a task that is queued wants the attempt to come.

@@ -70,10 +70,12 @@ fn inner(value: Option<&mut Value>) -> std::vec::IntoIter<&mut Value> {
     .into_iter()
 }
 
-/// JavaScript, Go and jq would send `1.0` back as `1`, and round what has more than 53 bits.
+/// JavaScript, Go and jq would send `1.0` back as `1`, and round what has more than 53 bits. Each language has its own exponents for small numbers.
 fn keep_spelling(value: &mut Value) {
     fn is_fragile(value: &Value) -> bool {
-        let is_changed = |n: f64| n.abs() >= 2_f64.powi(53) || value.is_f64() && n.fract() == 0.0;
+        let is_changed = |n: f64| {
+            n.abs() >= 2_f64.powi(53) || value.is_f64() && (n.fract() == 0.0 || n.abs() < 1e-4)
+        };
         value.as_f64().is_some_and(is_changed)
             || value
                 .as_array()

@@ -56,10 +56,15 @@ pub(crate) struct ExecRecord {
 
 impl ExecRecord {
     pub(crate) fn info(&self) -> ExecInfo {
+        // One that ended while the daemon was down has only its report.
+        let ran = self
+            .report
+            .as_ref()
+            .filter(|report| report.cause != prism_types::StopCause::StartFailed);
         ExecInfo {
             id: self.request.id.clone(),
             argv: self.request.argv.clone(),
-            started: self.started,
+            started: self.started.or(ran.map(|report| report.started)),
             report: self.report.clone(),
         }
     }

@@ -164,7 +164,7 @@ same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
 #[test]
 fn a_sweep_is_the_same_after_its_keys_were_sorted_and_its_numbers_parsed() {
     bash(
-        r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "a": [1234567890123456789]}'
+        r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "e": [1e-6], "a": [1234567890123456789]}'
 answers 201 sweeps -d '{"sweep": "it", "command": "echo {args}", "timeout": 300.5, "search": {"random": 1, "seed": 4611686018427387905}, "space": '"$space}"; over it
 first=$(ask jobs/it/logs); ask sweeps/it/submission | node -p 'JSON.stringify(JSON.parse(fs.readFileSync(0)))' | jq -S . | answers 201 sweeps -d @-; over it
 same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
@@ -212,5 +212,14 @@ feed() { ask sandboxes/box/execs/a/input -f -H "idempotency-key: $1" --data-bina
 for n in $(seq 40); do cat input >> sent; code=0; feed $n -m 2 || { code=$?; break; }; done; same $code 28
 inside 'touch go'; feed $n; ask 'sandboxes/box/execs/a/input?eof=true' -f -X POST; answers 200 'sandboxes/box/execs/a?wait=5m'
 inside 'cat got' | cmp - sent"#,
+    );
+}
+
+#[test]
+fn an_extension_knows_a_small_number_with_an_exponent_and_without() {
+    bash(
+        r#"with() { echo "{\"sweep\": \"it\", \"command\": \"true\", \"space\": {\"x\": [$1]}}"; }
+answers 201 sweeps -d "$(with 0.000001)"; answers 200 sweeps/it/extend -d "$(with 1e-06,7)"; over it
+same "$(ask jobs/it/results | wc -l)" 2"#,
     );
 }

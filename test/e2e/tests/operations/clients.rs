@@ -77,3 +77,28 @@ take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box -f -X DELET
 says 'did not answer|that is offline' ask s1 sandboxes -d '{"snapshot": "base"}'"#,
     );
 }
+
+#[test]
+fn an_earlier_attempt_on_a_node_that_is_away_is_not_passed_over() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
+ends 1 submit s1 --name it --wait -- sh -c 'echo try$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ]'
+id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
+on s1 node cordon w1; on s1 node uncordon s1; on s1 job retry it; on s1 job wait it
+resume() { ask s1 "jobs/it/logs?follow=true&format=sse&last_event_id=$id"; }
+says try1 resume; crash w1; says 'may be on node w1.*"retryable":true' resume
+offline s1 w1; says '^event: gap' resume; says try2 resume"#,
+    );
+}
+
+#[test]
+fn a_wait_for_a_command_does_not_seem_to_be_over_when_its_worker_restarts() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+ask s1 sandboxes/box/exec -f -d '{"id": "a", "argv": ["sleep", "600.'$$'"]}'
+ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
+soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(pgrep -xf "sleep 600.$$")
+halt w1; wait $waiter; says '"retryable":true' cat waited
+kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' ask s1 sandboxes/box/execs/a"#,
+    );
+}

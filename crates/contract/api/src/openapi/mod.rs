@@ -218,7 +218,9 @@ fn content(payload: &Payload, defs: &mut Definitions) -> Option<Value> {
             json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}})
         }
         Payload::Text(kind) => json!({*kind: {"schema": {"type": "string"}}}),
-        Payload::AnyJson => json!({"application/json": {"schema": {"type": "object"}}}),
+        Payload::AnyJson => {
+            json!({"application/json": {"schema": {"type": "object", "additionalProperties": true}}})
+        }
     })
 }
 

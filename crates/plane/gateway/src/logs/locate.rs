@@ -1,0 +1,108 @@
+//! Which node has the output of an attempt.
+
+use std::time::Duration;
+
+use prism_link::{LogOf, Stream};
+use prism_state::State;
+use prism_types::{NodeId, NodeState, Reason, TaskRef};
+
+use crate::app::App;
+use crate::refuse::{Answered, Refusal};
+
+/// The nodes to ask for an earlier attempt, the one that has its output first; and whether it may be on one that is offline instead.
+/// Refuses for now while a node that may have it is expected back.
+pub(super) async fn earlier(
+    app: &App,
+    nodes: Vec<NodeId>,
+    task: TaskRef,
+) -> Answered<(Vec<NodeId>, bool)> {
+    let (nodes, silent) = with_output_first(app, nodes, task).await;
+    let expected = |s: &State| {
+        let mut silent = silent.iter().filter_map(|id| Some(s.node(*id)?.record()));
+        Some(
+            silent
+                .find(|node| node.state != NodeState::Offline)?
+                .name
+                .to_string(),
+        )
+    };
+    match app.control.read(expected).await {
+        Some(name) => Err(not_connected(task, "may be", &name)),
+        None => Ok((nodes, !silent.is_empty())),
+    }
+}
+
+pub(super) fn output_of(task: TaskRef) -> String {
+    format!(
+        "the output of attempt {} of task {}",
+        task.attempt, task.index
+    )
+}
+
+pub(super) fn not_connected(task: TaskRef, is: &str, name: &str) -> Refusal {
+    let why = format!(
+        "{} {is} on node {name}, which is not connected; try again when it is back: prismctl node info {name}",
+        output_of(task)
+    );
+    Refusal::new(Reason::Lost, why)
+        .retryable()
+        .detail("node", name)
+}
+
+/// Where an earlier attempt ran is not kept, and a node that never had it answers as for one that printed nothing.
+/// If none has some, also answers those that could not be asked.
+async fn with_output_first(
+    app: &App,
+    mut nodes: Vec<NodeId>,
+    task: TaskRef,
+) -> (Vec<NodeId>, Vec<NodeId>) {
+    let mut silent = Vec::new();
+    for at in 0..nodes.len() {
+        let Some(node) = app.control.node(nodes[at]) else {
+            silent.push(nodes[at]);
+            continue;
+        };
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            match node.output(LogOf::Task(task), stream, 0, 1, None).await {
+                Ok(chunk) if !chunk.data.is_empty() => {
+                    nodes.swap(0, at);
+                    return (nodes, Vec::new());
+                }
+                Err(why) if why.reason == Reason::Lost => silent.push(nodes[at]),
+                _ => {}
+            }
+        }
+    }
+    (nodes, silent)
+}
+
+/// The error in an attempt's standard error, if that is short and its node is quickly found.
+pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
+    const MOST: usize = 256 << 10;
+    let read = async {
+        let all = app
+            .control
+            .read(|s| s.nodes().map(|n| n.record().id).take(64).collect());
+        let (nodes, _) = with_output_first(app, all.await, task).await;
+        let node = app.control.node(*nodes.first()?)?;
+        let read = node.output(LogOf::Task(task), Stream::Stderr, 0, MOST, None);
+        read.await
+            .ok()
+            .filter(|chunk| chunk.end && !chunk.data.is_empty())
+    };
+    let chunk = tokio::time::timeout(Duration::from_secs(1), read)
+        .await
+        .ok()??;
+    let told = prism_types::telling_words(&String::from_utf8_lossy(&chunk.data));
+    Some(told.chars().take(300).collect())
+}
+
+/// The node that an attempt is or was on, as long as it is the task's last one.
+pub(super) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
+    let ran = app.control.read(|s| {
+        let at = s.task(task.job, task.index)?;
+        let node = s.node(at.node.filter(|_| at.attempt == task.attempt)?)?;
+        Some((node.record().id, node.record().name.to_string()))
+    });
+    ran.await
+}

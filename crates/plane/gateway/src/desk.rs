@@ -159,7 +159,7 @@ impl Desk {
         }
     }
 
-    /// Returns when this leader's state is locked by a commit that waits for servers which are gone. Readers would wait with it.
+    /// Returns when this leader's state is locked by a commit that waits for servers which are gone. All requests would wait with it.
     pub(crate) async fn without_majority(&self, control: &Control) -> Refusal {
         loop {
             tokio::time::sleep(STALE).await;

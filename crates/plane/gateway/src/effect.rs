@@ -16,7 +16,13 @@ const REFUSAL_MAX: usize = 1 << 20;
 
 /// Shared by all steps of one request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Effect(Arc<AtomicBool>);
+pub(crate) struct Effect(Arc<Progress>);
+
+#[derive(Debug, Default)]
+struct Progress {
+    has_begun: AtomicBool,
+    is_possible: AtomicBool,
+}
 
 impl Effect {
     pub(crate) fn of(request: &mut Request<Body>) -> Self {
@@ -28,7 +34,19 @@ impl Effect {
 
     /// From now on it may have changed something.
     pub(crate) fn mark(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.is_possible.store(true, Ordering::Relaxed);
+    }
+
+    /// The handler of a change has it now.
+    pub(crate) fn begin(&self) {
+        self.0.has_begun.store(true, Ordering::Relaxed);
+    }
+
+    /// It is given up midway; a step that is under way may still be carried out.
+    pub(crate) fn abandon(&self) {
+        if self.0.has_begun.load(Ordering::Relaxed) {
+            self.mark();
+        }
     }
 
     /// Marks it unless a step has certainly changed nothing.
@@ -40,7 +58,7 @@ impl Effect {
     }
 
     fn is_possible(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.0.is_possible.load(Ordering::Relaxed)
     }
 
     /// The refusal of a later step as that of the request. Its status stays, by which clients know whether to repeat it.

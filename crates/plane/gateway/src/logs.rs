@@ -245,7 +245,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
             if may_be_lost && (!follow || ask.prefers(&[BYTES, EVENTS]) == EVENTS) {
                 return Err(Refusal::not_found(format!(
-                    "no node that is connected has {of}: it printed nothing, or ran on one that is away; see prismctl node ls"
+                    "no node that is connected has {of}: it ran on one that is away, or printed nothing; see prismctl node ls"
                 )));
             }
             nodes

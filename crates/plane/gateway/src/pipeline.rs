@@ -196,13 +196,17 @@ async fn placed(
             }
         },
     };
-    let request = desk::without_stale(request);
+    let mut request = desk::without_stale(request);
+    let effect = Effect::of(&mut request);
     let kept_elsewhere = desk.common.config.store.is_some();
     let answer = tokio::select! {
         biased;
         answer = serve(&app, route, params, request, whence) => answer,
         // An etcd ends a commit by itself, and says why.
-        why = desk.without_majority(&app.control), if !row.changes() && !kept_elsewhere => return Err(why),
+        why = desk.without_majority(&app.control), if !kept_elsewhere => {
+            effect.abandon();
+            return Err(why);
+        }
     };
     // What another leader has changed meanwhile is not in it.
     let told = match &answer {
@@ -247,18 +251,7 @@ async fn serve(
     };
     refuse_when_full(app, route)?;
     let query = Query::parse(route, parts.uri.query());
-    if !route.has_events()
-        && !parts.headers.contains_key(AUTHORIZATION)
-        && parts
-            .uri
-            .query()
-            .is_some_and(|all| all.contains("access_token="))
-    {
-        return Err(Refusal::new(
-            Reason::Unauthenticated,
-            "only routes with server-sent events take access_token; send the token here as `Authorization: Bearer`",
-        ));
-    }
+    refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
     let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
     let params = params.map_err(|why| Refusal::not_found(format!("the path: {why}")))?;
@@ -268,6 +261,7 @@ async fn serve(
         Some(caller) if route.changes() => {
             let key =
                 idempotency::key_of(app, (route, &parts, &query), caller.token, &body).await?;
+            effect.begin();
             log_change(route, caller, &parts, request_id);
             key.unzip()
         }
@@ -309,6 +303,22 @@ async fn serve(
         return Ok(crate::sse::with_last_words(answer));
     }
     whole(app, answer).await
+}
+
+fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> Answered<()> {
+    if !route.has_events()
+        && !parts.headers.contains_key(AUTHORIZATION)
+        && parts
+            .uri
+            .query()
+            .is_some_and(|all| all.contains("access_token="))
+    {
+        return Err(Refusal::new(
+            Reason::Unauthenticated,
+            "only routes with server-sent events take access_token; send the token here as `Authorization: Bearer`",
+        ));
+    }
+    Ok(())
 }
 
 /// Who asks, if the route wants to know.

@@ -130,7 +130,8 @@ pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>>
         return Err(Refusal::new(
             Reason::WrongState,
             format!("the files of sandbox {id} are on a node that is offline: prismctl node ls"),
-        ));
+        )
+        .retryable());
     }
     let mut state = submit::past(app, id, &[SandboxState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.

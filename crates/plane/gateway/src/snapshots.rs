@@ -102,7 +102,7 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
     let refusal = match (all.pop(), all.pop()) {
         (Some(one), None) => return Ok(one),
         (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("the snapshots {} and {} are both called {shown:?}: say which by its id", one.view.id, other.view.id)),
-        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no node that is there has a snapshot {shown:?}; it may be on one that is offline: prismctl node ls")),
+        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no node that is there has a snapshot {shown:?}; it may be on one that is offline: prismctl node ls")).retryable(),
         (None, _) if silent > 0 => Refusal::new(
             Reason::Lost,
             format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not answer; nothing was changed, try again when they are back: prismctl node ls"),

@@ -73,8 +73,9 @@ fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name(
     asking(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
-take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box -f -X DELETE; halt w1
-says 'did not answer|that is offline' ask s1 sandboxes -d '{"snapshot": "base"}'"#,
+take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST; halt w1
+says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'
+offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'; says '"retryable":true' ask s1 sandboxes/box/start -X POST"#,
     );
 }
 
@@ -100,5 +101,16 @@ ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
 soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(pgrep -xf "sleep 600.$$")
 halt w1; wait $waiter; says '"retryable":true' cat waited
 kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' ask s1 sandboxes/box/execs/a"#,
+    );
+}
+
+#[test]
+fn a_leader_without_a_majority_answers_changes_and_says_which_may_still_happen() {
+    asking(
+        r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
+post() { ask s1 jobs -m 60 -H "idempotency-key: $1" -d "{\"job\": \"$1\", \"command\": \"true\"}"; }
+crash s2; crash s3; post early > early; says '"retryable":true' cat early; says '"outcome":"not_applied"' post late
+serve s2; works s1; lacks late on s1 job ls
+grep '"outcome":"unknown"' early || lacks early on s1 job ls"#,
     );
 }

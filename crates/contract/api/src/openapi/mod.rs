@@ -181,9 +181,9 @@ fn query_parameter(param: &Param) -> Value {
         ParamKind::Time => {
             json!({"type": "string", "description": "RFC 3339, a date (UTC), or Unix milliseconds"})
         }
-        ParamKind::Texts => json!({"type": "array", "items": {"type": "string"}}),
+        ParamKind::Texts => json!({"type": "array", "minItems": 1, "items": {"type": "string"}}),
         ParamKind::Choices(words) => {
-            json!({"type": "array", "items": {"type": "string", "enum": words}})
+            json!({"type": "array", "minItems": 1, "items": {"type": "string", "enum": words}})
         }
         ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => {
             prism_types::Name::schema(&mut Definitions::new())

@@ -42,12 +42,22 @@ pub(super) fn rewrite(schema: &mut Value) {
             keywords.insert("oneOf".to_owned(), each);
         }
     }
-    for (keyword, inner) in keywords {
+    for (keyword, inner) in &mut *keywords {
         match (keyword.as_str(), inner) {
             ("properties", Value::Object(fields)) => fields.values_mut().for_each(rewrite),
             ("oneOf" | "anyOf", Value::Array(each)) => each.iter_mut().for_each(rewrite),
             ("items" | "additionalProperties", inner) => rewrite(inner),
             _ => {}
         }
+    }
+    // Python's generated class for a `oneOf` takes a dict, stays empty, and is sent as null. Generators do not look beneath `then`.
+    let has_object = |each: &Vec<Value>| each.iter().any(|one| one["type"] == "object");
+    if keywords
+        .get("oneOf")
+        .and_then(Value::as_array)
+        .is_some_and(has_object)
+    {
+        let then = json!({"oneOf": keywords.remove("oneOf")});
+        keywords.extend([("if".to_owned(), json!({})), ("then".to_owned(), then)]);
     }
 }

@@ -149,7 +149,10 @@ pub(crate) async fn confirm(store: &RaftStore, fence: Fence) -> Result<(), Store
     if !alone(&store.raft, store.server) {
         let asked = store.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
         asked.map_err(|why| StoreError::NotLeader {
-            leader: why.to_string(),
+            leader: match why.forward_to_leader().and_then(|to| to.leader_id) {
+                Some(id) => format!("server {id} does"),
+                None => "no majority confirms that it does".to_owned(),
+            },
         })?;
     }
     let latest = store.status_now();

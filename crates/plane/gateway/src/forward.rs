@@ -1,28 +1,27 @@
 //! Hands a request on to the leader as it came, and its answer back. The leader checks who asks and what; nothing is decided here.
 
-use std::sync::{Arc, Mutex, PoisonError};
+mod silence;
+
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use axum::http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use bytes::Bytes;
-use futures::StreamExt;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use prism_api::{Op, Route};
 use prism_control::Seats;
 use prism_types::{Id, Reason, Rejection};
+use silence::{REPLACED, given_up, watched};
 
 use crate::desk::Reach;
 use crate::refuse::{Answered, Refusal};
 
 /// How long making a connection to the leader may take.
 const CONNECT: Duration = Duration::from_secs(5);
-/// How long a leader that was replaced may be silent.
-const LAST_WORDS: Duration = Duration::from_secs(2);
-const REPLACED: &str = "another server leads now";
 /// Connections to the leader that are kept for the next request.
 const KEPT: usize = 32;
 /// A body up to this many bytes can be sent twice.
@@ -179,7 +178,11 @@ impl Forwarder {
         request: Request<Body>,
         again: Option<Box<Again>>,
     ) -> Result<Response<Body>, Lost> {
-        let mut connection = match self.connection(leader).await {
+        let connection = tokio::select! {
+            connection = self.connection(leader) => connection,
+            () = seats.moved_from(leader) => Err(REPLACED.to_owned()),
+        };
+        let mut connection = match connection {
             Ok(connection) => connection,
             Err(why) => return Err(Lost::Unsent(why, again)),
         };
@@ -245,30 +248,6 @@ impl Forwarder {
             kept.push((leader.to_owned(), connection));
         }
     }
-}
-
-/// Comes back when the leader has been replaced, and had time to say its last: one that hangs closes no connection.
-async fn given_up(seats: &Seats, leader: &str) {
-    seats.moved_from(leader).await;
-    tokio::time::sleep(LAST_WORDS).await;
-}
-
-/// A stream that breaks off when it is silent and its leader is replaced, so that its reader goes on with the next.
-fn watched(body: Body, seats: Seats, leader: Arc<str>) -> Body {
-    if body.size_hint().exact().is_some() {
-        return body;
-    }
-    let pieces = futures::stream::unfold(Some(body.into_data_stream()), move |pieces| {
-        let (seats, leader) = (seats.clone(), leader.clone());
-        async move {
-            let mut pieces = pieces?;
-            tokio::select! {
-                piece = pieces.next() => Some((piece?, Some(pieces))),
-                () = given_up(&seats, &leader) => Some((Err(axum::Error::new(REPLACED)), None)),
-            }
-        }
-    });
-    Body::from_stream(pieces)
 }
 
 fn strip(headers: &mut HeaderMap) {

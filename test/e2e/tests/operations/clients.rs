@@ -114,3 +114,14 @@ serve s2; works s1; lacks late on s1 job ls
 grep '"outcome":"unknown"' early || lacks early on s1 job ls"#,
     );
 }
+
+#[test]
+fn a_leader_that_freezes_holds_up_no_download() {
+    asking(
+        r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
+ask s1 jobs -f -d '{"job": "it", "command": "head -c 100M /dev/zero > out", "outputs": ["out"]}'; on s1 job wait it
+{ ends 18 ask s2 'jobs/it/file?path=out' -m 60 && touch broken; } | { head -c 1 > begun; soon test -e go; wc -c; } & reader=$!
+soon test -s begun; kill -STOP ${pid[s1]}; touch go
+wait $reader; crash s1; test -e broken"#,
+    );
+}

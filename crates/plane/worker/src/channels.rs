@@ -31,6 +31,7 @@ struct Channel {
     socket: Arc<AsyncFd<OwnedFd>>,
     outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
     used: Instant,
+    was_read: bool,
     /// The port that it listens on.
     listens: Option<u16>,
 }
@@ -67,13 +68,22 @@ impl Channels {
 
     /// Closes those whose client has gone.
     pub(crate) fn sweep(&self) {
+        self.close_if(|channel| channel.used.elapsed() > IDLE);
+    }
+
+    /// What was on its way to a reader in an earlier session is lost, and the next reader would get the rest as if it were all.
+    pub(crate) fn close_interrupted(&self) {
+        self.close_if(|channel| channel.was_read);
+    }
+
+    fn close_if(&self, is_over: impl Fn(&Channel) -> bool) {
         for open in self.lock().values_mut() {
-            let idle: Vec<u64> = open
+            let over: Vec<u64> = open
                 .iter()
-                .filter(|(_, c)| c.used.elapsed() > IDLE)
+                .filter(|(_, c)| is_over(c))
                 .map(|(n, _)| *n)
                 .collect();
-            idle.iter()
+            over.iter()
                 .filter_map(|n| open.remove(n))
                 .for_each(|channel| drop(channel.close()));
         }
@@ -124,19 +134,26 @@ impl Channels {
                 socket,
                 outcome,
                 used: Instant::now(),
+                was_read: false,
                 listens,
             },
         );
         Ok(ChannelAnswer::Opened(number))
     }
 
-    fn socket(&self, sandbox: SandboxId, number: u64) -> Result<Arc<AsyncFd<OwnedFd>>, NodeError> {
+    fn socket(
+        &self,
+        sandbox: SandboxId,
+        number: u64,
+        reads: bool,
+    ) -> Result<Arc<AsyncFd<OwnedFd>>, NodeError> {
         let mut all = self.lock();
         let channel = all
             .get_mut(&sandbox)
             .and_then(|open| open.get_mut(&number))
             .ok_or_else(closed)?;
         channel.used = Instant::now();
+        channel.was_read |= reads;
         Ok(channel.socket.clone())
     }
 }
@@ -152,7 +169,7 @@ pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 
 fn closed() -> NodeError {
     not_found(
-        "the channel is closed: by request, or its sandbox ended, its node was restarted, or it was not used for a minute",
+        "the channel is closed: by request, or its sandbox ended, its node was restarted, a read of it broke off, or it was not used for a minute",
     )
 }
 
@@ -177,7 +194,7 @@ pub(crate) async fn call(
                 .map_err(|e| broken(e.into()))?
         }
         ChannelCall::Accept(number) => {
-            let listener = all.socket(sandbox, number)?;
+            let listener = all.socket(sandbox, number, false)?;
             let next = listener.async_io(Interest::READABLE, |fd| {
                 Ok(net::accept_with(
                     fd,
@@ -196,9 +213,11 @@ pub(crate) async fn call(
                 _ => Ok(ChannelAnswer::NotYet),
             }
         }
-        ChannelCall::Read(number, 0) => all.socket(sandbox, number).map(|_| ChannelAnswer::NotYet),
+        ChannelCall::Read(number, 0) => all
+            .socket(sandbox, number, false)
+            .map(|_| ChannelAnswer::NotYet),
         ChannelCall::Read(number, most) => {
-            let socket = all.socket(sandbox, number)?;
+            let socket = all.socket(sandbox, number, true)?;
             let read = socket.async_io(Interest::READABLE, |fd| {
                 let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
                 net::recv(
@@ -217,7 +236,7 @@ pub(crate) async fn call(
             )
         }
         ChannelCall::Write(number, data, last) => {
-            write(&*all.socket(sandbox, number)?, &data, last)
+            write(&*all.socket(sandbox, number, false)?, &data, last)
                 .await
                 .map_err(broken)
         }

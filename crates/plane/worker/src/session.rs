@@ -345,6 +345,7 @@ impl Worker {
     pub fn run(&mut self, mut end: WorkerEnd, shutdown: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let shared = self.shared.clone();
+            shared.channels.close_interrupted();
             if shared.config.makes_ahead {
                 let ahead = shared.clone();
                 tokio::task::spawn_blocking(move || ahead.spares.fill(&*ahead.files));

@@ -73,7 +73,8 @@ fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name(
     asking(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
-take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST; halt w1
+take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST
+on s1 node cordon w1; says '"retryable":true' ask s1 sandboxes/box/start -X POST; halt w1
 says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'
 offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'; says '"retryable":true' ask s1 sandboxes/box/start -X POST"#,
     );
@@ -123,5 +124,16 @@ ask s1 jobs -f -d '{"job": "it", "command": "head -c 100M /dev/zero > out", "out
 { ends 18 ask s2 'jobs/it/file?path=out' -m 60 && touch broken; } | { head -c 1 > begun; soon test -e go; wc -c; } & reader=$!
 soon test -s begun; kill -STOP ${pid[s1]}; touch go
 wait $reader; crash s1; test -e broken"#,
+    );
+}
+
+#[test]
+fn a_channel_whose_read_broke_with_the_leader_does_not_give_the_rest_as_the_whole() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+on s1 sandbox exec box -- sh -c 'yes | head -c 100M > big'
+channel=sandboxes/box/channels/$(ask s1 sandboxes/box/channels -f -d '{"pack": ["big"]}' | cut -d'"' -f4)
+ask s1 $channel --limit-rate 100k > begun & soon test -s begun
+crash s1; serve s1; soon ask s1 sandboxes/box/execs -f; same "$(ask s1 $channel -o rest -w '%{http_code}')" 404"#,
     );
 }

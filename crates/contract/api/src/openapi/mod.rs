@@ -126,7 +126,7 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
     if route.has_events() {
         media
             .entry("text/event-stream")
-            .or_insert(json!({"schema": {"type": "string"}}));
+            .or_insert_with(server_sent_event);
     }
     if route.has_etag() && route.method != Method::Delete {
         success["headers"] =
@@ -235,4 +235,10 @@ impl std::fmt::Display for Method {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.pad(self.as_str())
     }
+}
+
+/// Tools take the schema of such a stream for that of each event.
+fn server_sent_event() -> Value {
+    let text = json!({"type": "string"});
+    json!({"schema": {"type": "object", "properties": {"id": text, "event": text, "data": text}}})
 }

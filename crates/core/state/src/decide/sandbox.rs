@@ -104,7 +104,8 @@ fn place_by_files(
             .nodes
             .get(&node)
             .map_or(node.to_string(), |n| n.record.name.to_string());
-        Rejection::new(
+        // Nodes come back, and room and quota come free.
+        Rejection::retryable(
             Reason::WrongState,
             format!("its files are on node {name}, which {why}; nothing was started"),
         )

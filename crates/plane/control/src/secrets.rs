@@ -2,6 +2,7 @@
 //! gets them from any server, and gives them to all.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prism_link::{DataCall, Opaque};
@@ -11,25 +12,24 @@ use prism_types::{Id, JobId, Name, NodeId, Reason, Rejection, SandboxId};
 
 use crate::Control;
 
+/// How long the servers' own nodes, which have the keys, may take to find a new leader.
+const NODES_WAIT: Duration = Duration::from_secs(5);
+
 impl Control {
-    async fn key(&self, id: u64) -> Option<SealingKey> {
+    /// The key, or how many servers have said that they lack it.
+    async fn key(&self, id: u64) -> Result<SealingKey, usize> {
+        let mut lacking = 0;
         for server in self.data_nodes().await.iter().filter(|node| node.is_server) {
-            let bytes = server
-                .service
-                .data(DataCall::Key(id))
-                .await
-                .map(|answer| answer.into_bytes())
-                .unwrap_or_default();
-            if let Some(key) = bytes[..]
-                .try_into()
-                .ok()
-                .map(SealingKey)
-                .filter(|key| key.id() == id)
-            {
-                return Some(key);
+            let bytes = match server.service.data(DataCall::Key(id)).await {
+                Err(why) if why.reason == Reason::Lost => continue,
+                answer => answer.map(|answer| answer.into_bytes()).unwrap_or_default(),
+            };
+            match bytes[..].try_into().map(SealingKey) {
+                Ok(key) if key.id() == id => return Ok(key),
+                _ => lacking += 1,
             }
         }
-        None
+        Err(lacking)
     }
 
     async fn keys_in_use(&self) -> Vec<SealingKey> {
@@ -157,10 +157,25 @@ impl Control {
         sealed: &[u8],
     ) -> Result<Vec<u8>, String> {
         let id = key_id(sealed).unwrap_or_default();
-        let opened = self
-            .key(id)
+        let servers = self
+            .read(|s| s.servers().filter(|server| !server.gone).count())
             .await
-            .and_then(|key| key.open(namespace.as_str(), name, sealed));
+            .max(1);
+        let end = tokio::time::Instant::now() + NODES_WAIT;
+        let opened = loop {
+            match self.key(id).await {
+                Ok(key) => break key.open(namespace.as_str(), name, sealed),
+                Err(lacking) if lacking >= servers => break None,
+                Err(_) if tokio::time::Instant::now() < end => {
+                    tokio::time::sleep(NODES_WAIT / 50).await
+                }
+                Err(_) => {
+                    return Err(format!(
+                        "the key of the secret {name} may be on a server that is not connected: try again when it is back, or set the secret again"
+                    ));
+                }
+            }
+        };
         opened.ok_or_else(|| format!("no server has the key of the secret {name}: copy worker/keys/{id:016x} from the data directory of an earlier server, or set the secret again"))
     }
 }

@@ -37,7 +37,7 @@ impl Effect {
         self.0.is_possible.store(true, Ordering::Relaxed);
     }
 
-    /// The handler of a change has it now.
+    /// The handler of a change, or the leader, has it now.
     pub(crate) fn begin(&self) {
         self.0.has_begun.store(true, Ordering::Relaxed);
     }

@@ -51,6 +51,9 @@ pub(crate) async fn hand_on(
         request.headers_mut().insert(X_CLIENT, value);
     }
     let (mut request, mut again) = Again::hold(route, request).await?;
+    if route.changes() {
+        effect.begin();
+    }
     let mut leader = leader;
     let began = Instant::now();
     let (mut sent, mut end) = (began, began + HAND_ON);

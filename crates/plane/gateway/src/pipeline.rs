@@ -11,6 +11,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, request};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
@@ -106,7 +107,7 @@ async fn respond(
     }
     let effect = Effect::of(&mut request);
     let served = placed(&entry, route, params, request, (&request_id, &from));
-    let served = AssertUnwindSafe(served).catch_unwind();
+    let served = AssertUnwindSafe(before_the_end(&entry, &effect, served.boxed())).catch_unwind();
     let served = served.await.unwrap_or_else(|_| {
         if route.is_some_and(Route::changes) {
             effect.mark();
@@ -151,6 +152,27 @@ async fn respond(
         tracing::debug!(%request_id, %method, route = name, status, ?took, "request");
     }
     response
+}
+
+/// A server that stops refuses what is still open just before it cuts connections. A balancer would repeat a request that got no answer,
+/// and its client would learn the outcome of the repeat alone.
+async fn before_the_end(
+    entry: &Entry,
+    effect: &Effect,
+    served: BoxFuture<'_, Answered<Response<Body>>>,
+) -> Answered<Response<Body>> {
+    let last_moment = async {
+        entry.desk.stop.cancelled().await;
+        tokio::time::sleep(entry.desk.common.config.drain * 5 / 6).await;
+    };
+    tokio::select! {
+        biased;
+        answer = served => answer,
+        () = last_moment => {
+            effect.abandon();
+            Err(Refusal::new(Reason::NotLeader, "the server stops").retryable())
+        }
+    }
 }
 
 /// Answers it here, or hands it on to the server that leads.

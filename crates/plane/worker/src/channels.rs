@@ -218,22 +218,7 @@ pub(crate) async fn call(
             .map(|_| ChannelAnswer::NotYet),
         ChannelCall::Read(number, most) => {
             let socket = all.socket(sandbox, number, true)?;
-            let read = socket.async_io(Interest::READABLE, |fd| {
-                let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
-                net::recv(
-                    fd,
-                    rustix::buffer::spare_capacity(&mut data),
-                    RecvFlags::empty(),
-                )?;
-                Ok(Blob::from(data))
-            });
-            Ok(
-                match timeout(WAIT, read).await.ok().transpose().map_err(broken)? {
-                    None => ChannelAnswer::NotYet,
-                    Some(data) if data.is_empty() => ChannelAnswer::End,
-                    Some(data) => ChannelAnswer::Data(data),
-                },
-            )
+            read(&socket, most).await
         }
         ChannelCall::Write(number, data, last) => {
             write(&*all.socket(sandbox, number, false)?, &data, last)
@@ -273,6 +258,25 @@ fn open(shared: &Shared, sandbox: SandboxId, to: Endpoint) -> Result<ChannelAnsw
         sandbox,
         shared.files.open(&run, to, disk).map_err(rejection)?,
         listens,
+    )
+}
+
+async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<ChannelAnswer, NodeError> {
+    let read = socket.async_io(Interest::READABLE, |fd| {
+        let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
+        net::recv(
+            fd,
+            rustix::buffer::spare_capacity(&mut data),
+            RecvFlags::empty(),
+        )?;
+        Ok(Blob::from(data))
+    });
+    Ok(
+        match timeout(WAIT, read).await.ok().transpose().map_err(broken)? {
+            None => ChannelAnswer::NotYet,
+            Some(data) if data.is_empty() => ChannelAnswer::End,
+            Some(data) => ChannelAnswer::Data(data),
+        },
     )
 }
 

@@ -223,3 +223,12 @@ answers 201 sweeps -d "$(with 0.000001)"; answers 200 sweeps/it/extend -d "$(wit
 same "$(ask jobs/it/results | wc -l)" 2"#,
     );
 }
+
+#[test]
+fn a_change_that_is_open_when_the_server_stops_is_answered_as_unknown() {
+    bash(
+        r#"$tools/bin/python $here/receiver.py & soon test -s url; prismctl webhook set it $(< url) > secret; touch hold
+answers 503 webhooks/it/test -X POST & soon test -s got
+kill $pid; wait $!; same "$(jq -r .outcome answer)" unknown"#,
+    );
+}

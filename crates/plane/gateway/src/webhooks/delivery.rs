@@ -65,19 +65,6 @@ async fn supervise(app: &Arc<App>) {
 }
 
 async fn serve(app: Arc<App>, id: Id) {
-    // The servers' own nodes have the keys.
-    for _ in 0..100 {
-        if app
-            .control
-            .data_nodes()
-            .await
-            .iter()
-            .any(|node| node.is_server)
-        {
-            break;
-        }
-        sleep(LOOK_EVERY).await;
-    }
     let (mut changed, mut next, mut stored) = (app.control.changed(), 0, Instant::now());
     loop {
         changed.mark_unchanged();

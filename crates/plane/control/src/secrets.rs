@@ -157,10 +157,7 @@ impl Control {
         sealed: &[u8],
     ) -> Result<Vec<u8>, String> {
         let id = key_id(sealed).unwrap_or_default();
-        let servers = self
-            .read(|s| s.servers().filter(|server| !server.gone).count())
-            .await
-            .max(1);
+        let servers = self.read(|s| s.servers().count()).await.max(1);
         let end = tokio::time::Instant::now() + NODES_WAIT;
         let opened = loop {
             match self.key(id).await {

@@ -36,6 +36,12 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
             None => Ok::<_, Refusal>(s.nodes().map(|n| n.record().clone()).collect()),
         })
         .await?;
+    for node in known
+        .iter()
+        .filter(|node| node.state == prism_types::NodeState::Healthy)
+    {
+        app.await_node(node.id).await;
+    }
     let live: Vec<Live> = known
         .into_iter()
         .filter_map(|n| {

@@ -27,7 +27,12 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
             other => first = first.or(other.err()),
         }
     }
-    let why = first.map_or("none is connected".to_owned(), |e| e.message);
+    let Some(Rejection { message: why, .. }) = first.filter(|e| e.reason != Reason::Lost) else {
+        return Err(Rejection::retryable(
+            Reason::Lost,
+            format!("no node that could get {name} is connected; try again"),
+        ));
+    };
     Err(Rejection::new(
         Reason::Invalid,
         format!(
@@ -55,9 +60,13 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             DataAnswer::Image(name) => name,
             _ => asked.to_owned(),
         },
-        None if ids.is_empty() => resolve(app, asked, false)
-            .await
-            .map_err(|e| Refusal::not_found(e.message))?,
+        None if ids.is_empty() => resolve(app, asked, false).await.map_err(|e| {
+            if e.retryable {
+                e.into()
+            } else {
+                Refusal::not_found(e.message)
+            }
+        })?,
         None => asked.to_owned(),
     };
     answer::json(&ImageView { name, nodes })

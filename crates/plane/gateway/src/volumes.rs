@@ -6,7 +6,7 @@ use prism_api::{VolumeCreate, VolumeView};
 use prism_link::DataCall;
 use prism_spec::{Attachments, NamedVolume};
 use prism_state::{State, Subject};
-use prism_types::{Bytes, Name, NodeId, Reason, offer};
+use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, offer};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -37,6 +37,14 @@ pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
         .map(|(_, node, size)| (node, size))
 }
 
+fn away() -> Refusal {
+    Refusal::new(
+        Reason::Lost,
+        "the node for the volume does not answer; try again when it is back: prismctl node ls",
+    )
+    .retryable()
+}
+
 /// Gives a volume a size or removes it, and waits until the state says so.
 pub(crate) async fn change(
     app: &App,
@@ -44,12 +52,7 @@ pub(crate) async fn change(
     key: &str,
     size: Option<Bytes>,
 ) -> Answered<()> {
-    let away = || {
-        Refusal::new(
-            Reason::Lost,
-            "the volume's node does not answer; see prismctl node ls",
-        )
-    };
+    app.await_node(node).await;
     let call = size.map_or(DataCall::RemoveVolume(key.to_owned()), |size| {
         DataCall::CreateVolume(key.to_owned(), size)
     });
@@ -65,8 +68,7 @@ pub(crate) async fn change(
         tokio::time::timeout_at(end, changed.changed())
             .await
             .ok()
-            .and_then(Result::ok)
-            .ok_or_else(away)?;
+            .and_then(Result::ok).ok_or_else(|| Rejection::unknown(Reason::Lost, "the node of the volume has not told of the change in time; see prismctl volume ls"))?;
     }
     Ok(())
 }
@@ -95,20 +97,29 @@ pub(crate) fn place(
             quota.map_or(String::new(), |quota| format!(" of a quota of {quota}"))
         )));
     }
-    let open = among
+    let roomy = among
         .iter()
         .filter_map(|id| state.node(*id))
-        .filter(|node| {
-            node.record().state == prism_types::NodeState::Healthy && node.free().disk.0 >= more
-        });
-    open.max_by_key(|node| (node.is_open(), node.free().disk))
-        .map(|node| node.record().id)
-        .ok_or_else(|| {
-            Refusal::invalid(format!(
-                "volumes: no node that answers and suits it has {} of disk free",
-                Bytes(more)
-            ))
+        .filter(|node| node.free().disk.0 >= more);
+    // Work would wait for ever beside its volume on a cordoned node, so one that is away comes before that.
+    let best = roomy
+        .map(|node| {
+            (
+                !node.record().cordoned,
+                node.record().state == NodeState::Healthy,
+                node.free().disk,
+                node.record().id,
+            )
         })
+        .max();
+    match best {
+        Some((_, true, _, id)) => Ok(id),
+        Some(_) => Err(away()),
+        None => Err(Refusal::invalid(format!(
+            "volumes: no node that suits it has {} of disk free",
+            Bytes(more)
+        ))),
+    }
 }
 
 /// Each with the key of a managed one.
@@ -233,11 +244,9 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let _turn = app.volumes.lock().await;
     let mut among: Vec<NodeId> = app
         .control
-        .data_nodes()
-        .await
-        .iter()
-        .map(|node| node.id)
-        .collect();
+        .read(|s| s.nodes().map(|node| node.record().id).collect())
+        .await;
+    among.retain(|id| app.control.node(*id).is_none_or(|node| node.stages()));
     let choose = |s: &State| {
         let (asked, known) = (
             body.node

@@ -1,4 +1,4 @@
-//! What a program on the HTTP API sees while machines fail.
+//! What a program on the HTTP API sees while servers fail.
 
 use super::{run, with_clock};
 
@@ -6,29 +6,8 @@ use super::{run, with_clock};
 const ASK: &str = r#"ask() { curl -sSN -H "authorization: Bearer $token" "$(sed -n 's/^prismd is ready: //p' "$1.out")/api/v1/$2" "${@:3}"; }
 "#;
 
-fn asking(lines: &str) {
+pub fn asking(lines: &str) {
     run(&[ASK, lines].concat());
-}
-
-#[test]
-fn an_event_source_is_not_made_to_give_up_by_a_node_that_is_away() {
-    asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
-submit s1 --name it --wait -- echo hello; crash w1
-logs() { ask s1 jobs/it/logs -i -H 'accept: text/event-stream' "$@"; }
-soon says '^HTTP/1.1 503' logs
-logs -H 'cache-control: no-cache' -H 'sec-fetch-mode: cors' > answer; says '^HTTP/1.1 200' cat answer; says '^event: broken' cat answer"#,
-    );
-}
-
-#[test]
-fn outputs_on_a_node_that_is_away_are_to_be_asked_for_again() {
-    asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
-ask s1 jobs -f -d '{"job": "it", "command": "echo hello > out", "outputs": ["out"]}'; on s1 job wait it; crash w1
-soon says '"retryable":true' ask s1 jobs/it/files; says '^HTTP/1.1 503' ask s1 'jobs/it/file?task=0&path=out' -i
-start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out'"#,
-    );
 }
 
 #[test]
@@ -65,43 +44,6 @@ fn a_server_is_told_to_be_back_by_another_leader_than_missed_it() {
         r#"first; servers s1 s2 s3; soon says '^s3 .*alive' on s1 peer ls
 crash s3; soon says 'server.(suspect|failed).*s3' on s1 events --kind server
 crash s1; boot s3 --api=127.0.0.1:0; soon says 'server.back.*s3' on s2 events --kind server"#,
-    );
-}
-
-#[test]
-fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name() {
-    asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
-take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
-take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST
-on s1 node cordon w1; says '"retryable":true' ask s1 sandboxes/box/start -X POST; halt w1
-says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'
-offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'; says '"retryable":true' ask s1 sandboxes/box/start -X POST"#,
-    );
-}
-
-#[test]
-fn an_earlier_attempt_on_a_node_that_is_away_is_not_passed_over() {
-    asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
-ends 1 submit s1 --name it --wait -- sh -c 'echo try$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ]'
-id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
-on s1 node cordon w1; on s1 node uncordon s1; on s1 job retry it; on s1 job wait it
-resume() { ask s1 "jobs/it/logs?follow=true&format=sse&last_event_id=$id"; }
-says try1 resume; crash w1; says 'may be on node w1.*"retryable":true' resume
-offline s1 w1; says '^event: gap' resume; says try2 resume"#,
-    );
-}
-
-#[test]
-fn a_wait_for_a_command_does_not_seem_to_be_over_when_its_worker_restarts() {
-    asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
-ask s1 sandboxes/box/exec -f -d '{"id": "a", "argv": ["sleep", "600.'$$'"]}'
-ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
-soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(pgrep -xf "sleep 600.$$")
-halt w1; wait $waiter; says '"retryable":true' cat waited
-kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' ask s1 sandboxes/box/execs/a"#,
     );
 }
 

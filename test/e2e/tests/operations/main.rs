@@ -8,6 +8,7 @@ mod secrets;
 mod servers;
 mod tasks;
 mod teams;
+mod worker_away;
 mod workers;
 
 use prism_e2e::Place;

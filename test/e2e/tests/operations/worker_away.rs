@@ -1,0 +1,73 @@
+//! What a program on the HTTP API is told while the worker that it needs is away.
+
+use super::clients::asking;
+
+#[test]
+fn an_event_source_is_not_made_to_give_up_by_a_node_that_is_away() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
+submit s1 --name it --wait -- echo hello; crash w1
+logs() { ask s1 jobs/it/logs -i -H 'accept: text/event-stream' "$@"; }
+soon says '^HTTP/1.1 503' logs
+logs -H 'cache-control: no-cache' -H 'sec-fetch-mode: cors' > answer; says '^HTTP/1.1 200' cat answer; says '^event: broken' cat answer"#,
+    );
+}
+
+#[test]
+fn outputs_on_a_node_that_is_away_are_to_be_asked_for_again() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
+ask s1 jobs -f -d '{"job": "it", "command": "echo hello > out", "outputs": ["out"]}'; on s1 job wait it; crash w1
+soon says '"retryable":true' ask s1 jobs/it/files; says '^HTTP/1.1 503' ask s1 'jobs/it/file?task=0&path=out' -i
+start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out'"#,
+    );
+}
+
+#[test]
+fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
+take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST
+on s1 node cordon w1; says '"retryable":true' ask s1 sandboxes/box/start -X POST; halt w1
+says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'
+offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}'; says '"retryable":true' ask s1 sandboxes/box/start -X POST"#,
+    );
+}
+
+#[test]
+fn an_earlier_attempt_on_a_node_that_is_away_is_not_passed_over() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
+ends 1 submit s1 --name it --wait -- sh -c 'echo try$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ]'
+id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
+on s1 node cordon w1; on s1 node uncordon s1; on s1 job retry it; on s1 job wait it
+resume() { ask s1 "jobs/it/logs?follow=true&format=sse&last_event_id=$id"; }
+says try1 resume; crash w1; says 'may be on node w1.*"retryable":true' resume
+offline s1 w1; says '^event: gap' resume; says try2 resume"#,
+    );
+}
+
+#[test]
+fn a_wait_for_a_command_does_not_seem_to_be_over_when_its_worker_restarts() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+ask s1 sandboxes/box/exec -f -d '{"id": "a", "argv": ["sleep", "600.'$$'"]}'
+ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
+soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(pgrep -xf "sleep 600.$$")
+halt w1; wait $waiter; says '"retryable":true' cat waited
+kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' ask s1 sandboxes/box/execs/a"#,
+    );
+}
+
+#[test]
+fn volumes_wait_for_a_worker_that_is_away_and_go_to_no_cordoned_server() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role operator)
+resize() { ask s1 volumes/cache -X PUT -d "{\"size\": \"$1\"}"; }; says '"node":"w1"' resize 1Mi
+post() { ask s1 jobs -d '{"job": "it", "command": "true", "volumes": [{"name": "scratch", "size": "1Mi", "at": "d"}]}'; }
+for_now() { for request in 'resize 2Mi' post 'ask s1 volumes/cache -X DELETE'; do says '"retryable":true' $request; done; }
+halt w1; for_now; offline s1 w1; for_now
+start w1 --role=worker; soon says '"name":"it"' post; on s1 job wait it"#,
+    );
+}

@@ -141,6 +141,13 @@ pub const GROUPS: &[Group] = &[
         run: |s| as_user(s, Kind::EndToEnd),
     },
     Group {
+        name: "everyday",
+        about: "tasks as people hand them over: their output, results and reasons",
+        needs_build: true,
+        lane: Lane::Third,
+        run: |s| s.tests(&of(s, Kind::Everyday)?, As::Caller),
+    },
+    Group {
         name: "chaos",
         about: "three servers and five workers under kills, pauses, partitions, NAT and bad disks: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
         needs_build: true,
@@ -180,6 +187,7 @@ pub const GROUPS: &[Group] = &[
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Clients,
+    Everyday,
     Programs,
     Unit,
     StoreCrash,
@@ -215,6 +223,7 @@ fn kind(program: &TestProgram) -> Kind {
         "prism-e2e" if program.target == "etcd" => Kind::StoreEtcd,
         "prism-e2e" if program.target == "programs" => Kind::Programs,
         "prism-e2e" if program.target == "http_api" => Kind::Clients,
+        "prism-e2e" if program.target == "everyday" => Kind::Everyday,
         "prism-e2e" if program.target == "lan" => Kind::Lan,
         "prism-e2e" if OF_CLUSTERS.contains(&program.target.as_str()) => Kind::Cluster,
         "prism-e2e" if OF_NETWORKS.contains(&program.target.as_str()) => Kind::Networks,

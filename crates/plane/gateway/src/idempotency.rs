@@ -120,6 +120,8 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         return conditions::serve(app, ask).await;
     };
     keep_subject(app, &mut ask).await;
+    // A refusal that will pass is not `applied`, at which clients give up; nor may it be `not_applied`.
+    ask.effect.mark();
     conditions::serve(app, ask).await.map_err(|mut refusal| {
         if !refusal.rejection.retryable {
             refusal.rejection.outcome = Outcome::Applied;

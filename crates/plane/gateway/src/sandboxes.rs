@@ -13,6 +13,7 @@ use prism_types::{Reason, SandboxId, SandboxState, parse_duration};
 
 use crate::app::App;
 use crate::ask::Ask;
+use crate::idempotency::is_repeat;
 use crate::list::{Filter, cursor, limit, page};
 use crate::refuse::{Answered, Refusal};
 use crate::{answer, jobs, submit};
@@ -111,8 +112,10 @@ pub(crate) async fn with_files(app: &App, ask: &Ask) -> Answered<SandboxRecord> 
 
 pub(crate) async fn stop(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let id = with_files(app, ask).await?.id;
-    // A node that would not keep the files refuses this.
-    place_of(app, id, true).await?.node.is_stopped(id).await?;
+    if !is_repeat(app, ask).await? {
+        // A node that would not keep the files refuses this.
+        place_of(app, id, true).await?.node.is_stopped(id).await?;
+    }
     app.propose(ask, Command::StopSandbox { id }).await?;
     submit::past(app, id, &[SandboxState::Stopping]).await;
     by_id(app, id).await
@@ -120,6 +123,20 @@ pub(crate) async fn stop(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 
 pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     let SandboxRecord { id, node, .. } = with_files(app, ask).await?;
+    if !is_repeat(app, ask).await? {
+        await_stopped(app, id, node).await?;
+    }
+    app.propose(ask, Command::StartSandbox { id }).await?;
+    submit::settled(app, id).await;
+    by_id(app, id).await
+}
+
+/// Refuses while its node is away, or has not ended it yet.
+async fn await_stopped(
+    app: &Arc<App>,
+    id: SandboxId,
+    node: Option<prism_types::NodeId>,
+) -> Answered<()> {
     let is_away = |s: &State| {
         node.is_some_and(|id| {
             s.node(id)
@@ -154,9 +171,7 @@ pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>>
         )
         .retryable());
     }
-    app.propose(ask, Command::StartSandbox { id }).await?;
-    submit::settled(app, id).await;
-    by_id(app, id).await
+    Ok(())
 }
 
 pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
@@ -273,7 +288,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
         Some((on, node)) => Ok(Place { id, on, node }),
         None => Err(Refusal::new(
             Reason::Lost,
-            format!("the node of sandbox {id} is not connected; nothing was changed, try again when it is back"),
+            format!("the node of sandbox {id} is not connected; try again when it is back"),
         )
         .retryable()),
     }

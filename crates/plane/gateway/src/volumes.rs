@@ -68,7 +68,13 @@ pub(crate) async fn change(
         tokio::time::timeout_at(end, changed.changed())
             .await
             .ok()
-            .and_then(Result::ok).ok_or_else(|| Rejection::unknown(Reason::Lost, "the node of the volume has not told of the change in time; see prismctl volume ls"))?;
+            .and_then(Result::ok)
+            .ok_or_else(|| {
+                Rejection::unknown(
+                    Reason::Lost,
+                    "the node of the volume has not told of the change in time; see prismctl volume ls",
+                )
+            })?;
     }
     Ok(())
 }
@@ -113,6 +119,11 @@ pub(crate) fn place(
         })
         .max();
     match best {
+        Some((false, ..)) if among.len() > 1 => Err(Refusal::new(
+            Reason::WrongState,
+            "volumes: the nodes that suit it and have room are cordoned or drained; try again after prismctl node uncordon",
+        )
+        .retryable()),
         Some((_, true, _, id)) => Ok(id),
         Some(_) => Err(away()),
         None => Err(Refusal::invalid(format!(

@@ -67,7 +67,17 @@ fn volumes_wait_for_a_worker_that_is_away_and_go_to_no_cordoned_server() {
 resize() { ask s1 volumes/cache -X PUT -d "{\"size\": \"$1\"}"; }; says '"node":"w1"' resize 1Mi
 post() { ask s1 jobs -d '{"job": "it", "command": "true", "volumes": [{"name": "scratch", "size": "1Mi", "at": "d"}]}'; }
 for_now() { for request in 'resize 2Mi' post 'ask s1 volumes/cache -X DELETE'; do says '"retryable":true' $request; done; }
+on s1 node cordon w1; says 'uncordon.*"retryable":true' post; on s1 node uncordon w1
 halt w1; for_now; offline s1 w1; for_now
 start w1 --role=worker; soon says '"name":"it"' post; on s1 job wait it"#,
+    );
+}
+
+#[test]
+fn a_repeat_of_a_start_or_stop_that_was_done_needs_no_worker() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+both() { for verb in stop start; do ask s1 sandboxes/box/$verb -f -X POST -H "idempotency-key: $verb"; done; }
+both; ask s1 sandboxes/box/stop -f -X POST; halt w1; both; says '"status":"STOPPED"' ask s1 sandboxes"#,
     );
 }

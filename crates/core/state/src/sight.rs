@@ -200,8 +200,9 @@ impl State {
                 Rejection::new(Reason::NotFound, text)
             }
             Some(over) if over.is_deleted() => {
-                let (id, at) = (over.id, over.finished.unwrap_or(over.created).utc());
-                let text = format!("no sandbox {text:?} lives; the last of that name was removed on request at {at}, with its files: see prismctl events --subject {id}");
+                let id = over.id;
+                let at = over.finished.filter(|_| over.state.is_final()).map(|at| format!(" at {}", at.utc())).unwrap_or_default();
+                let text = format!("no sandbox {text:?} lives; the last of that name was removed on request{at}, with its files: see prismctl events --subject {id}");
                 Rejection::new(Reason::NotFound, text)
             }
             Some(over) => {

@@ -75,13 +75,17 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         .ok()
     {
         Some(Err(why))
-            if is_superseded && !why.rejection.retryable
+            if is_superseded && is_gap(&why)
                 || (was_over && all_attempts || last.is_some())
                     && why.rejection.reason == Reason::WrongState =>
         {
             None
         }
-        Some(Err(why)) if last.is_some() && why.rejection.reason == Reason::NotFound => {
+        Some(Err(why))
+            if last.is_some()
+                && why.rejection.reason == Reason::NotFound
+                && !why.rejection.retryable =>
+        {
             return Err(sse::expired(&why.rejection.message));
         }
         first => first.transpose()?,
@@ -94,6 +98,11 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
             },
         }
     }))
+}
+
+/// Whether a follower goes on without an earlier attempt. It waits for a node that is expected back, and not for one that is offline.
+fn is_gap(why: &Refusal) -> bool {
+    !why.rejection.retryable || why.rejection.reason == Reason::NotFound
 }
 
 fn which_output(ask: &Ask) -> String {
@@ -263,7 +272,7 @@ impl Follower {
                 Err(why) if self.job.is_some() && why.rejection.reason == Reason::WrongState => {
                     break;
                 }
-                Err(why) if is_superseded && !why.rejection.retryable => {
+                Err(why) if is_superseded && is_gap(&why) => {
                     send(
                         sink,
                         sse::event("", "gap", &json!({"message": why.rejection.message})),

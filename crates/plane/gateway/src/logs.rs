@@ -246,7 +246,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             if may_be_lost && (!follow || ask.prefers(&[BYTES, EVENTS]) == EVENTS) {
                 return Err(Refusal::not_found(format!(
                     "no node that is connected has {of}: it ran on one that is away, or printed nothing; see prismctl node ls"
-                )));
+                )).retryable());
             }
             nodes
         }

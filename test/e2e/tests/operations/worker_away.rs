@@ -44,7 +44,8 @@ id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
 on s1 node cordon w1; on s1 node uncordon s1; on s1 job retry it; on s1 job wait it
 resume() { ask s1 "jobs/it/logs?follow=true&format=sse&last_event_id=$id"; }
 says try1 resume; crash w1; says 'may be on node w1.*"retryable":true' resume
-offline s1 w1; says '^event: gap' resume; says try2 resume"#,
+offline s1 w1; says '^event: gap' resume; says try2 resume
+says '"retryable":true' ask s1 "jobs/it/logs?attempt=1&format=sse&last_event_id=$id""#,
     );
 }
 
@@ -79,5 +80,14 @@ fn a_repeat_of_a_start_or_stop_that_was_done_needs_no_worker() {
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 both() { for verb in stop start; do ask s1 sandboxes/box/$verb -f -X POST -H "idempotency-key: $verb"; done; }
 both; ask s1 sandboxes/box/stop -f -X POST; halt w1; both; says '"status":"STOPPED"' ask s1 sandboxes"#,
+    );
+}
+
+#[test]
+fn a_sandbox_that_is_still_being_removed_is_given_no_time_of_removal() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+crash w1; ask s1 sandboxes/box -X DELETE & soon says 'removed on request,' ask s1 sandboxes/box
+start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/box"#,
     );
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 pub(crate) use locate::error_of;
-use locate::ran;
+use locate::{Holder, ran};
 use prism_link::{Chunk, LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
@@ -232,7 +232,8 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             .filter(|cell| cell.attempt == task.attempt)?
             .node()
     });
-    let mut missing = Refusal::not_found(match on.await.is_some() && ran.is_none() {
+    let is_last = on.await.is_some();
+    let mut missing = Refusal::not_found(match is_last && ran.is_none() {
         true => format!("{of} is on the machine where it ran, which was removed from the cluster"),
         false => {
             format!("no node that is connected has {of}; it may have been removed to make room")
@@ -240,16 +241,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     });
     let nodes = match ran {
         Some(_) => nodes,
-        None => {
-            let (nodes, may_be_lost) = locate::earlier(app, nodes, task).await?;
-            // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
-            if may_be_lost && (!follow || ask.prefers(&[BYTES, EVENTS]) == EVENTS) {
-                return Err(Refusal::not_found(format!(
-                    "no node that is connected has {of}: it ran on one that is away, or printed nothing; see prismctl node ls"
-                )).retryable());
-            }
-            nodes
-        }
+        None => search(app, ask, nodes, task, is_last).await?,
     };
     for id in nodes {
         let Some(node) = app.control.node(id) else {
@@ -276,6 +268,33 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         }
     }
     Err(missing)
+}
+
+/// The nodes to ask for an attempt whose own is not known; refuses where finding nothing need not mean that nothing was printed.
+/// How much the last one has printed is recorded.
+async fn search(
+    app: &App,
+    ask: &Ask,
+    nodes: Vec<NodeId>,
+    task: TaskRef,
+    is_last: bool,
+) -> Answered<Vec<NodeId>> {
+    let (nodes, holder) = locate::earlier(app, nodes, task).await?;
+    let missing = |which| {
+        Refusal::not_found(format!(
+            "no node that is connected has {}: it ran on one that {which}, or printed nothing; see prismctl node ls",
+            locate::output_of(task)
+        ))
+    };
+    match holder {
+        // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
+        _ if ask.query.flag("follow") && ask.prefers(&[BYTES, EVENTS]) == BYTES => Ok(nodes),
+        Holder::MaybeOffline => Err(missing("is away").retryable()),
+        Holder::NoMember if !is_last && locate::has_lost_node(app, task).await? => {
+            Err(missing("was removed"))
+        }
+        _ => Ok(nodes),
+    }
 }
 
 /// The last; but who comes to follow a task that is queued wants the attempt to come.

@@ -93,6 +93,10 @@ impl Wanted {
             only: Some([namespace.clone()].into()),
             within: Some(namespace.clone()),
         };
+        Self::of_kinds(sight, kinds)
+    }
+
+    fn of_kinds(sight: Sight, kinds: Vec<String>) -> Self {
         Self {
             subject: None,
             name: None,
@@ -256,6 +260,13 @@ async fn backwards(
         range.end = start;
     }
     Ok(items)
+}
+
+/// The newest event of a kind, whoever asks.
+pub(crate) async fn last_of_kind(app: &App, kind: &str) -> Answered<Option<EventView>> {
+    let wanted = Wanted::of_kinds(Sight::everything(), vec![kind.to_owned()]);
+    let end = app.control.read(|s| s.meta().events_next).await;
+    Ok(backwards(app, &wanted, 0..end, 0).await?.into_iter().next())
 }
 
 pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {

@@ -9,14 +9,24 @@ use prism_types::{NodeId, NodeState, Reason, TaskRef};
 use crate::app::App;
 use crate::refuse::{Answered, Refusal};
 
-/// The nodes to ask for an earlier attempt, the one that has its output first; and whether it may be on one that is offline instead.
+/// Who has output of an earlier attempt.
+pub(super) enum Holder {
+    First,
+    MaybeOffline,
+    NoMember,
+}
+
+/// The nodes to ask for an earlier attempt, the one that has its output first.
 /// Refuses for now while a node that may have it is expected back.
 pub(super) async fn earlier(
     app: &App,
     nodes: Vec<NodeId>,
     task: TaskRef,
-) -> Answered<(Vec<NodeId>, bool)> {
+) -> Answered<(Vec<NodeId>, Holder)> {
     let (nodes, silent) = with_output_first(app, nodes, task).await;
+    let Some(silent) = silent else {
+        return Ok((nodes, Holder::First));
+    };
     let expected = |s: &State| {
         let mut silent = silent.iter().filter_map(|id| Some(s.node(*id)?.record()));
         Some(
@@ -28,8 +38,22 @@ pub(super) async fn earlier(
     };
     match app.control.read(expected).await {
         Some(name) => Err(not_connected(task, "may be", &name)),
-        None => Ok((nodes, !silent.is_empty())),
+        None if silent.is_empty() => Ok((nodes, Holder::NoMember)),
+        None => Ok((nodes, Holder::MaybeOffline)),
     }
+}
+
+/// Whether a node was removed since a job was made, as far as events are kept.
+pub(super) async fn has_lost_node(app: &App, task: TaskRef) -> Answered<bool> {
+    // Numbers of nodes are not used again, which spares most clusters the search.
+    let ever = app
+        .control
+        .read(|s| s.nodes().count() < s.meta().next_node as usize)
+        .await;
+    Ok(ever
+        && crate::events::last_of_kind(app, "node.removed")
+            .await?
+            .is_some_and(|event| event.at.0 >= task.job.0.unix_ms()))
 }
 
 pub(super) fn output_of(task: TaskRef) -> String {
@@ -55,7 +79,7 @@ async fn with_output_first(
     app: &App,
     mut nodes: Vec<NodeId>,
     task: TaskRef,
-) -> (Vec<NodeId>, Vec<NodeId>) {
+) -> (Vec<NodeId>, Option<Vec<NodeId>>) {
     let mut silent = Vec::new();
     for at in 0..nodes.len() {
         let Some(node) = app.control.node(nodes[at]) else {
@@ -66,14 +90,14 @@ async fn with_output_first(
             match node.output(LogOf::Task(task), stream, 0, 1, None).await {
                 Ok(chunk) if !chunk.data.is_empty() => {
                     nodes.swap(0, at);
-                    return (nodes, Vec::new());
+                    return (nodes, None);
                 }
                 Err(why) if why.reason == Reason::Lost => silent.push(nodes[at]),
                 _ => {}
             }
         }
     }
-    (nodes, silent)
+    (nodes, Some(silent))
 }
 
 /// The error in an attempt's standard error, if that is short and its node is quickly found.

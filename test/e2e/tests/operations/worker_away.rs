@@ -92,3 +92,18 @@ crash w1; ask s1 sandboxes/box -X DELETE & soon says 'removed on request,' ask s
 start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/box"#,
     );
 }
+
+#[test]
+fn a_sweep_that_finishes_after_a_drain_has_the_last_lines_of_its_beams() {
+    asking(
+        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
+cat > beam.sh << 'END'
+say() { echo "{\"n\": $1}"; }
+trap 'say $1; exit' TERM; say $((10 - $1)); sleep 600 & wait
+END
+echo '{sweep: it, files: [beam.sh], command: [sh, beam.sh, "{x}"], space: {x: [2, 1]}, objective: {minimize: n}, resources: {cpu: 50m}}' > it.yaml
+on s1 sweep run it.yaml & soon says '"n": 8' ask s1 jobs/it/logs; soon says '"n": 9' ask s1 'jobs/it/logs?task=1'
+on s1 node drain w1 --deadline 1s; soon says '"queued":2' ask s1 jobs/it
+ask s1 sweeps/it/finish -f -X POST; says '"n": ?1\}' ask s1 'sweeps/it?wait=1m&summary=true'"#,
+    );
+}

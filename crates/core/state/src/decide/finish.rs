@@ -47,6 +47,7 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
         }
         // Stopped so that its node can go: no fault of the task, nor of the node.
         (Some(Reason::Cancelled), None) if drains(d, no) => {
+            keep_reached(d, r, &kept);
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
                 if r.report.detail.contains(OUTLIVED_GRACE) && job.record().message.is_empty() {
@@ -59,6 +60,7 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
         }
         // Ended by request although nobody here asked: its node let go of it.
         (Some(Reason::Lost | Reason::Cancelled), None) => {
+            keep_reached(d, r, &kept);
             let known = Known::by(r.report.cause);
             task::lost(d, id, cell, kept, known);
         }
@@ -75,6 +77,22 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
             }
             task::failed(d, id, cell, kept, why);
         }
+    }
+}
+
+/// The sweep of an interrupted beam may finish before it runs again. Its last line counts then, which is newer than its progress.
+fn keep_reached(d: &mut Draft<'_>, r: &TaskResult, kept: &ResultRecord) {
+    let (Some(job), Some(result)) = (d.job(r.task.job), &kept.result) else {
+        return;
+    };
+    let spec = &job.job.spec;
+    let counts = spec.sweep().is_some_and(|sweep| {
+        sweep.objective.as_ref().is_none_or(|objective| {
+            prism_spec::last_with(result.as_bytes(), &objective.metric).is_some()
+        })
+    });
+    if counts && aggregate_of(spec) != Some(kept.index) {
+        job.beam_mut(kept.index).line = Arc::clone(result);
     }
 }
 

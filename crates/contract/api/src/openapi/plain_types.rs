@@ -50,14 +50,23 @@ pub(super) fn rewrite(schema: &mut Value) {
             _ => {}
         }
     }
-    // Python's generated class for a `oneOf` takes a dict, stays empty, and is sent as null. Generators do not look beneath `then`.
-    let has_object = |each: &Vec<Value>| each.iter().any(|one| one["type"] == "object");
-    if keywords
-        .get("oneOf")
-        .and_then(Value::as_array)
-        .is_some_and(has_object)
+    if let Some(Value::Array(each)) = keywords.get_mut("oneOf")
+        && each.iter().any(|one| one["type"] == "object")
     {
-        let then = json!({"oneOf": keywords.remove("oneOf")});
-        keywords.extend([("if".to_owned(), json!({})), ("then".to_owned(), then)]);
+        name_all_types(each);
+    }
+}
+
+/// Python's generated class for a `oneOf` takes a dict, stays empty, and is sent as null. Of one that names all six types openapi-generator
+/// makes a plain value instead; so the others are added, in a form that nothing matches.
+fn name_all_types(each: &mut Vec<Value>) {
+    for kind in ["array", "boolean", "integer", "number", "object", "string"] {
+        if each.iter().all(|one| one["type"] != kind) {
+            let mut never = json!({"type": kind, "not": {}});
+            if kind == "array" {
+                never["items"] = json!({});
+            }
+            each.push(never);
+        }
     }
 }

@@ -241,7 +241,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     });
     let nodes = match ran {
         Some(_) => nodes,
-        None => search(app, ask, nodes, task, is_last).await?,
+        None => nodes_to_ask(app, ask, nodes, task, is_last).await?,
     };
     for id in nodes {
         let Some(node) = app.control.node(id) else {
@@ -272,7 +272,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 
 /// The nodes to ask for an attempt whose own is not known; refuses where finding nothing need not mean that nothing was printed.
 /// How much the last one has printed is recorded.
-async fn search(
+async fn nodes_to_ask(
     app: &App,
     ask: &Ask,
     nodes: Vec<NodeId>,
@@ -290,7 +290,7 @@ async fn search(
         // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
         _ if ask.query.flag("follow") && ask.prefers(&[BYTES, EVENTS]) == BYTES => Ok(nodes),
         Holder::MaybeOffline => Err(missing("is away").retryable()),
-        Holder::NoMember if !is_last && locate::has_lost_node(app, task).await? => {
+        Holder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
             Err(missing("was removed"))
         }
         _ => Ok(nodes),

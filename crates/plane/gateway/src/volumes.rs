@@ -79,7 +79,7 @@ pub(crate) async fn change(
     Ok(())
 }
 
-/// Of these nodes the one with most room, open ones first, if that and the namespace's quota are enough.
+/// Of these nodes the one with most room, if that and the namespace's quota are enough; a cordoned one only if it is the only one.
 pub(crate) fn place(
     state: &State,
     among: &[NodeId],

@@ -44,7 +44,7 @@ pub(super) async fn earlier(
 }
 
 /// Whether a node was removed since a job was made, as far as events are kept.
-pub(super) async fn has_lost_node(app: &App, task: TaskRef) -> Answered<bool> {
+pub(super) async fn was_node_removed(app: &App, task: TaskRef) -> Answered<bool> {
     // Numbers of nodes are not used again, which spares most clusters the search.
     let ever = app
         .control

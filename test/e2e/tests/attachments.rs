@@ -1,8 +1,6 @@
 //! Promise: work reaches the hosts and devices that it was given, and no others. Each test is a machine of its own, in namespaces.
 
-#[path = "attachments/devices.rs"]
 mod devices;
-#[path = "attachments/network.rs"]
 mod network;
 
 use prism_e2e::{Place, SHELL_WORDS};

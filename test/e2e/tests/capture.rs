@@ -25,7 +25,7 @@ const CANARY: &str = "canary-f3a91c";
 
 #[test]
 fn a_worker_behind_nat_works_and_nobody_on_the_way_reads_along() {
-    let name = "a_worker_behind_nat_works_and_nobody_on_the_way_reads_along";
+    let name = "capture::a_worker_behind_nat_works_and_nobody_on_the_way_reads_along";
     inside_one(name, inside);
 }
 

@@ -1,30 +1,17 @@
 //! Promise: what people hand over comes back as if they had run it by hand, once, and a failure says why at the first place they look.
 
-#[path = "everyday/ahead.rs"]
 mod ahead;
-#[path = "everyday/beside_server.rs"]
 mod beside_server;
-#[path = "everyday/input.rs"]
 mod input;
-#[path = "everyday/limits.rs"]
 mod limits;
-#[path = "everyday/local.rs"]
 mod local;
-#[path = "everyday/nightly.rs"]
 mod nightly;
-#[path = "everyday/output.rs"]
 mod output;
-#[path = "everyday/reasons.rs"]
 mod reasons;
-#[path = "everyday/several.rs"]
 mod several;
-#[path = "everyday/side_by_side.rs"]
 mod side_by_side;
-#[path = "everyday/submit.rs"]
 mod submit;
-#[path = "everyday/tasks.rs"]
 mod tasks;
-#[path = "everyday/words.rs"]
 mod words;
 
 use std::io::Read;

@@ -3,17 +3,11 @@
 //! Each failpoint of `prism-faults` is passed by a small workload with a panic, an abort, a `kill -9` or a failing disk there.
 //! Each point is run with one of the four, or with all under `--long`. What was seen is in `failpoints.json` of the target.
 
-#[path = "failpoints/case.rs"]
 mod case;
-#[path = "failpoints/grown.rs"]
 mod grown;
-#[path = "failpoints/image.rs"]
 mod image;
-#[path = "failpoints/plan.rs"]
 mod plan;
-#[path = "failpoints/report.rs"]
 mod report;
-#[path = "failpoints/work.rs"]
 mod work;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,18 +1,11 @@
 //! Promise: programs get on with the API by the clients, proxies and browsers that they have.
 
-#[path = "http_api/bodies.rs"]
 mod bodies;
-#[path = "http_api/browser.rs"]
 mod browser;
-#[path = "http_api/document.rs"]
 mod document;
-#[path = "http_api/filters.rs"]
 mod filters;
-#[path = "http_api/streams.rs"]
 mod streams;
-#[path = "http_api/subjects.rs"]
 mod subjects;
-#[path = "http_api/webhooks.rs"]
 mod webhooks;
 
 /// Starts a server at `$api`; the programs of the folder `http_api` are in `$here`.

@@ -18,7 +18,7 @@ ip route add 224.0.0.0/4 dev lan0";
 
 #[test]
 fn machines_find_their_servers_by_mdns() {
-    inside_one("machines_find_their_servers_by_mdns", inside);
+    inside_one("lan::machines_find_their_servers_by_mdns", inside);
 }
 
 fn inside() -> String {

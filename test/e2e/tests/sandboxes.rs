@@ -1,12 +1,8 @@
 //! Promise: a sandbox is an isolated Linux to run commands in, with files, streams, snapshots, and an end.
 
-#[path = "sandboxes/commands.rs"]
 mod commands;
-#[path = "sandboxes/copies.rs"]
 mod copies;
-#[path = "sandboxes/kept.rs"]
 mod kept;
-#[path = "sandboxes/ports.rs"]
 mod ports;
 
 use std::collections::BTreeMap;

@@ -17,7 +17,8 @@ const BEYOND_A_LEASE: u64 = 18_000_000_000;
 
 #[test]
 fn no_two_runs_are_there_at_once_and_the_later_has_the_greater_number() {
-    let name = "no_two_runs_are_there_at_once_and_the_later_has_the_greater_number";
+    let name =
+        "single_instance::no_two_runs_are_there_at_once_and_the_later_has_the_greater_number";
     inside_one(name, inside);
 }
 

@@ -1,8 +1,6 @@
 //! Promise: a sweep file runs on this machine without a server and gives its aggregated result.
 
-#[path = "sweeps/again.rs"]
 mod again;
-#[path = "sweeps/answers.rs"]
 mod answers;
 
 use std::collections::BTreeSet;

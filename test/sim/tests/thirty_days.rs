@@ -1,7 +1,6 @@
 //! A server that keeps a day's work takes after thirty days what it took after one. Alone in its program, whose memory is measured.
 
-#[path = "../../../crates/core/state/tests/common/mod.rs"]
-mod common;
+use crate::common;
 
 use common::*;
 use prism_state::{BLOCK, Command, Retention};

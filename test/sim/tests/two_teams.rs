@@ -1,8 +1,7 @@
 //! Two teams through a year of work, removal and return, on the real state with a moved clock. What each is to have is reckoned apart from
 //! the state; and nothing of one namespace, or of an earlier one of its name, is ever answered to who sees another.
 
-#[path = "../../../crates/core/state/tests/common/mod.rs"]
-mod common;
+use crate::common;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

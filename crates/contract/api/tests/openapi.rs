@@ -1,8 +1,6 @@
 //! The document is complete and true: every row of the table is in it, and what the types print is what it says.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod schema;
+use crate::schema;
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,6 @@
 //! The schemas of submissions and the reader of `prism-spec` agree, in both directions.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod schema;
+use crate::schema;
 
 use prism_api::openapi;
 use prism_spec::{WireKind, parse_sandbox_wire, parse_wire, sandbox_to_wire};

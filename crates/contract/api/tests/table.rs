@@ -1,7 +1,5 @@
 //! The table as the guard: what some rows say, written down a second time, and that more rights never open less.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
 use std::collections::BTreeSet;
 
 use prism_api::{Access, Denied, Op, ROUTES, Reach, Role, Route};

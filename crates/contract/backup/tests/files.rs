@@ -1,6 +1,5 @@
 //! What is written is read, and nothing else is: every file that is not as it was written is refused, with a reason, and costs no
 //! more than it has bytes.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
 use std::io::{Read, Write};
 

@@ -1,5 +1,4 @@
 //! Two ends that compare what they see: whatever it is, in the end both know exactly what differs, and it took one question.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,5 @@
 //! The versioned map beside a plain one: every revision of the window reads as it was, whatever was put, removed and forgotten.
 
-#![expect(clippy::unwrap_used, reason = "a test's own input")]
-
 use std::collections::BTreeMap;
 
 use prism_store::{Batch, KeyRange, Revision, Table, Window};

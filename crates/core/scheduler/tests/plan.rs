@@ -1,9 +1,7 @@
 //! Plans: accepted as they are, fair, within capacity, and every job comes to its end under them.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-#[path = "../../state/tests/common/mod.rs"]
-mod common;
-mod rounds;
+use crate::common;
+use crate::rounds;
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
 //! What placement promises: nobody waits beside room, who lacks it has a claim to one node, and failures teach.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-#[path = "../../state/tests/common/mod.rs"]
-mod common;
-mod rounds;
+use crate::common;
+use crate::rounds;
 
 use common::*;
 use prism_scheduler::{Config, explain_job};

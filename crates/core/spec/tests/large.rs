@@ -1,7 +1,5 @@
 //! Large requests: what is small when written does not become large in memory, and what is allowed still works.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
 use prism_spec::{WireKind, Work, parse_wire};
 
 fn refusal(body: &str) -> String {

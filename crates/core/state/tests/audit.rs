@@ -1,8 +1,6 @@
 //! Audit events: made with the change, chained, and found out when altered. And records as earlier versions wrote them.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod common;
+use crate::common;
 
 use common::*;
 use prism_state::*;

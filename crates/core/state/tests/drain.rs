@@ -1,7 +1,6 @@
 //! Emptying a node, step by step.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! The keys of gossip, what it says of servers, and the end of one that is long gone.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use common::*;
 use prism_state::*;

@@ -1,6 +1,6 @@
 //! Jobs step by step: retries, cancel, pause, resume, dependencies, limits, losses.
 
-mod common;
+use crate::common;
 
 use common::*;
 use prism_spec::{Backoff, JobSpec};

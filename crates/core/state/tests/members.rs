@@ -1,7 +1,6 @@
 //! Who joins, who is refused, and that no order of requests lets in more than a token allows.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use std::collections::{BTreeMap, BTreeSet};
 

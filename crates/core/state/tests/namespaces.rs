@@ -1,8 +1,6 @@
 //! Namespaces, their quotas, and who may give what to whom.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod common;
+use crate::common;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

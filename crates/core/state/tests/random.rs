@@ -1,8 +1,7 @@
 //! Random sequences of commands, valid and not, repeated, stale, with nodes that come and go. After each, what must hold
 //! always holds; after all, every job can be brought to its end.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! A backup's state in another cluster: what came along, what did not, and that nothing is claimed to run that does not.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

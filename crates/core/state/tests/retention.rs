@@ -1,8 +1,6 @@
 //! What is kept of finished work, what goes, and what is said of it afterwards.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod common;
+use crate::common;
 
 use std::sync::Arc;
 

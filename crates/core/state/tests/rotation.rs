@@ -1,7 +1,6 @@
 //! The change of the root: each step, who is waited for, and that nobody ends it too early.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use common::*;
 use prism_state::*;

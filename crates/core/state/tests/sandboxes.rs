@@ -1,7 +1,6 @@
 //! Sandboxes, tokens and damaged stores, step by step.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Jobs whose tasks never run twice at the same time.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
+use crate::common;
 
 use common::*;
 use prism_state::*;

@@ -1,10 +1,7 @@
 //! Sweeps step by step: best, halving, aggregate.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
-mod common;
-#[path = "sweeps/model.rs"]
+use crate::common;
 mod model;
-#[path = "sweeps/searches.rs"]
 mod searches;
 
 use common::*;

@@ -1,6 +1,5 @@
 //! Which of a program's last words tells why it failed, for what ordinary programs print.
 
-#[path = "telling/recorded.rs"]
 mod recorded;
 
 use prism_types::{error_in_output, telling_line, telling_words};

@@ -1,6 +1,6 @@
 //! The engine passes the suite of the contract on a real etcd, again when it is opened anew, and so does a server that only follows.
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! etcd killed and started again under load: nothing acknowledged is gone, nothing is torn, no commit is done twice.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,6 @@
 //! Commits and values larger than etcd takes at once: all or nothing, for every reader, whatever stops in the middle.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 use std::time::Duration;

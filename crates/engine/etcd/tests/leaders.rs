@@ -1,7 +1,6 @@
 //! Who leads: one at a time, fenced, deposed before its lease can have ended, and honest about what became of a write.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! What etcd refuses, forgets or does not answer, and what others do to it: in Prism's words, and without harm.
 
-mod kit;
+use crate::kit;
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! TLS with certificates on both sides, and users with passwords: what works, and what is refused in which words.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
-mod kit;
+use crate::kit;
 
 use std::path::Path;
 

@@ -1,6 +1,5 @@
 //! Kills a process that writes with many callers, twenty times, and checks after each that nothing acknowledged is
 //! gone, nothing is torn, and every batch is there as a whole or not at all.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -108,7 +107,7 @@ async fn child_under_load() {
 /// Runs a child, kills it `after` its first acknowledgement, and returns the last acknowledged write of each writer.
 fn round(dir: &Path, after: Duration) -> Vec<Option<u64>> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child_under_load"])
+        .args(["--exact", "crash::child_under_load"])
         .env(DIR, dir)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

@@ -1,6 +1,5 @@
 //! Damages every file of a store in many places: it opens with everything that was acknowledged, or it is refused with
 //! the file and the offset named. It never shows anything else.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::fs;
 use std::path::{Path, PathBuf};

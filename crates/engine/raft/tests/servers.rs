@@ -1,7 +1,6 @@
 //! Several servers in one process, with pipes between them that can be cut.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
-mod net;
+use crate::net;
 
 use std::sync::Arc;
 use std::time::Duration;

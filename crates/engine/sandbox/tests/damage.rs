@@ -1,9 +1,7 @@
 //! Damages what the engine keeps of images and sandboxes in many places: it is read as it was written, or refused with the file
 //! named. It is never read as something else.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
-
-mod kit;
+use crate::kit;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,7 +32,11 @@ fn damaged(bytes: &[u8], count: usize) -> impl Iterator<Item = (String, Vec<u8>)
     })
 }
 
-#[test]
+pub const CASES: &[crate::support::Case] = cases![
+    a_damaged_record_of_an_image_is_refused_by_name,
+    a_damaged_snapshot_is_refused_by_name_and_leaves_nothing,
+];
+
 fn a_damaged_record_of_an_image_is_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
     let layer = LayerOf::plain(Tar::new().dir("bin").file("bin/sh", b"#!").end());
@@ -81,7 +83,6 @@ fn content(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
-#[test]
 fn a_damaged_snapshot_is_refused_by_name_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let upper = dir.path().join("upper");

@@ -2,14 +2,9 @@
 //! program in a running sandbox, in root's sandboxes and in a normal user's; and outside, where they must find the way open. A
 //! host without Python fails these tests, it does not skip them.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "tests with a main of their own; a panic is how they fail"
-)]
-
-mod probes;
+use crate::probes;
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]
-mod support;
+use crate::support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
@@ -370,36 +365,12 @@ fn links_in_images_lead_nowhere() {
     );
 }
 
-fn main() {
-    support::run(
-        "escape",
-        &[
-            (
-                "every_probe_fails_to_escape_from_a_task",
-                every_probe_fails_to_escape_from_a_task,
-            ),
-            (
-                "every_probe_fails_to_escape_from_a_program_in_a_sandbox",
-                every_probe_fails_to_escape_from_a_program_in_a_sandbox,
-            ),
-            (
-                "the_table_of_probes_is_as_told",
-                the_table_of_probes_is_as_told,
-            ),
-            (
-                "every_probe_finds_the_way_open_outside",
-                every_probe_finds_the_way_open_outside,
-            ),
-            (
-                "a_directory_by_descriptor_leads_nowhere",
-                a_directory_by_descriptor_leads_nowhere,
-            ),
-            (
-                "no_probe_reaches_a_first_process_that_stays",
-                no_probe_reaches_a_first_process_that_stays,
-            ),
-            ("links_in_images_lead_nowhere", links_in_images_lead_nowhere),
-        ],
-        &[],
-    );
-}
+pub const CASES: &[support::Case] = cases![
+    every_probe_fails_to_escape_from_a_task,
+    every_probe_fails_to_escape_from_a_program_in_a_sandbox,
+    the_table_of_probes_is_as_told,
+    every_probe_finds_the_way_open_outside,
+    a_directory_by_descriptor_leads_nowhere,
+    no_probe_reaches_a_first_process_that_stays,
+    links_in_images_lead_nowhere,
+];

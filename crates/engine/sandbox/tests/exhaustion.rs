@@ -1,13 +1,8 @@
 //! Runs that take all they can get, beside a neighbour: the neighbour gets on with its work, the node stays up, and the report of
 //! the guilty names the limit that it hit. As root, and as a normal user with what such a one can limit.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "tests with a main of their own; a panic is how they fail"
-)]
-
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]
-mod support;
+use crate::support;
 
 use std::time::{Duration, Instant};
 
@@ -527,7 +522,7 @@ fn the_page_counts_them() {
     );
 }
 
-const CASES: &[support::Case] = &[
+pub const CASES: &[support::Case] = &[
     ("fork_bomb", fork_bomb),
     ("doubling_fork_bomb", doubling_fork_bomb),
     ("threads", threads),
@@ -559,7 +554,3 @@ const CASES: &[support::Case] = &[
     ("processors", processors),
     ("the_page_counts_them", the_page_counts_them),
 ];
-
-fn main() {
-    support::run("exhaustion", CASES, &["memory_by_files"]);
-}

@@ -1,8 +1,6 @@
 //! The files API against links, pipes, devices, other file systems and races.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
-
-mod kit;
+use crate::kit;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -76,7 +74,17 @@ impl World {
     }
 }
 
-#[test]
+pub const CASES: &[crate::support::Case] = cases![
+    plain_use,
+    hostile_paths_are_refused,
+    writes_through_links_stay_inside,
+    sizes_are_bounded_and_a_failed_write_changes_nothing,
+    kernel_file_systems_and_devices_are_refused,
+    a_socket_is_refused,
+    a_flipping_directory_never_leads_outside,
+    files_in_a_user_namespace_belong_to_its_users,
+];
+
 fn plain_use() {
     let world = world();
     assert_eq!(world.read("/d/f").unwrap(), b"inside");
@@ -141,10 +149,8 @@ fn plain_use() {
         .unwrap();
     assert_eq!(world.root.read(weird, 1).unwrap(), b"w");
     world.untouched("plain use");
-    kit::again_as_user("plain_use");
 }
 
-#[test]
 fn hostile_paths_are_refused() {
     let long = "x".repeat(4097);
     let component = "y".repeat(256);
@@ -207,7 +213,6 @@ fn hostile_paths_are_refused() {
 }
 
 /// What leads out from the host's view leads inside from the sandbox's: it is written there.
-#[test]
 fn writes_through_links_stay_inside() {
     for path in [
         "abs/new",
@@ -238,7 +243,6 @@ fn writes_through_links_stay_inside() {
     world.untouched("removal");
 }
 
-#[test]
 fn sizes_are_bounded_and_a_failed_write_changes_nothing() {
     let world = world();
     let small = WriteOptions {
@@ -266,7 +270,6 @@ fn sizes_are_bounded_and_a_failed_write_changes_nothing() {
 }
 
 /// This process has powers over these that a sandbox must not borrow through a link.
-#[test]
 fn kernel_file_systems_and_devices_are_refused() {
     let root = RootDir::open(Path::new("/")).unwrap();
     for path in [
@@ -302,7 +305,6 @@ fn kernel_file_systems_and_devices_are_refused() {
     }
 }
 
-#[test]
 fn a_socket_is_refused() {
     let world = world();
     let at = world.dir.path().join("root/socket");
@@ -315,7 +317,6 @@ fn a_socket_is_refused() {
 }
 
 /// A directory becomes a link to the outside and back, 10,000 times, during reads and writes.
-#[test]
 fn a_flipping_directory_never_leads_outside() {
     let world = world();
     let at = world.dir.path().join("root");
@@ -368,7 +369,6 @@ fn a_flipping_directory_never_leads_outside() {
 }
 
 /// In a user namespace, with a file system mounted inside it: the host's root has no number there.
-#[test]
 fn files_in_a_user_namespace_belong_to_its_users() {
     if !rustix::process::geteuid().is_root() {
         return;

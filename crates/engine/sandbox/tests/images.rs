@@ -1,8 +1,6 @@
 //! Images that should work: formats, names, whiteouts, owners, reuse, garbage, parallel loads.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
-
-mod kit;
+use crate::kit;
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -106,7 +104,15 @@ fn check(image: &LoadedImage) {
     assert!(rustix::fs::getxattr(top.join("noted"), "security.capability", &mut value).is_err());
 }
 
-#[test]
+pub const CASES: &[crate::support::Case] = cases![
+    every_format_gives_the_same_layers,
+    an_overlay_over_the_layers_hides_what_the_whiteouts_say,
+    names_select_list_and_remove,
+    a_layer_is_unpacked_once_and_never_twice_in_one_image,
+    a_crash_leaves_only_work_that_the_next_one_clears,
+    parallel_loads_agree,
+];
+
 fn every_format_gives_the_same_layers() {
     let dir = kit::scratch();
     let (base, top) = (base_layer(), top_layer());
@@ -158,11 +164,9 @@ fn every_format_gives_the_same_layers() {
         }
     }
     assert!(seen.windows(2).all(|pair| pair[0] == pair[1]), "{seen:?}");
-    kit::again_as_user("every_format_gives_the_same_layers");
 }
 
 /// The kernel agrees: mounted as an overlay, the layers show what the image means.
-#[test]
 fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
     let dir = kit::scratch();
     let layers = [LayerOf::plain(base_layer()), LayerOf::plain(top_layer())];
@@ -211,10 +215,8 @@ fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
         }
         assert!(shown.ends_with("second"), "{flags}: {shown}");
     }
-    kit::again_as_user("an_overlay_over_the_layers_hides_what_the_whiteouts_say");
 }
 
-#[test]
 fn names_select_list_and_remove() {
     let dir = kit::scratch();
     let mut layout = Layout::empty();
@@ -262,7 +264,6 @@ fn names_select_list_and_remove() {
     );
 }
 
-#[test]
 fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
     let dir = kit::scratch();
     let (a, b) = (
@@ -286,7 +287,6 @@ fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
     assert!(store.resolve("i:1").is_ok());
 }
 
-#[test]
 fn a_crash_leaves_only_work_that_the_next_one_clears() {
     let dir = kit::scratch();
     let at = dir.path().join("layout");
@@ -298,10 +298,8 @@ fn a_crash_leaves_only_work_that_the_next_one_clears() {
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     assert!(names(&dir.path().join("store/tmp")).is_empty());
     store.load(&at, None).unwrap();
-    kit::again_as_user("a_crash_leaves_only_work_that_the_next_one_clears");
 }
 
-#[test]
 fn parallel_loads_agree() {
     let dir = kit::scratch();
     let at = dir.path().join("layout");

@@ -1,8 +1,6 @@
 //! Layers as some builders write them: names that begin with `/`, and files in directories of which the layer says nothing.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
-
-mod kit;
+use crate::kit;
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -52,7 +50,12 @@ fn top() -> Vec<u8> {
         .end()
 }
 
-#[test]
+pub const CASES: &[crate::support::Case] = cases![
+    directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them,
+    an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again,
+    names_that_begin_with_a_slash_are_beneath_the_layers_root,
+];
+
 fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
@@ -87,10 +90,8 @@ fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
     assert_eq!(store.collect_garbage(&[]).unwrap().layers, 0);
     assert_eq!(store.resolve("one:1").unwrap(), one);
     assert!(names(&dir.path().join("store/tmp")).is_empty());
-    kit::again_as_user("directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them");
 }
 
-#[test]
 fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
@@ -109,7 +110,6 @@ fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again(
     assert_eq!(now, used, "what somebody may be using stays");
 }
 
-#[test]
 fn names_that_begin_with_a_slash_are_beneath_the_layers_root() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();

@@ -4,9 +4,8 @@
     clippy::too_many_lines,
     reason = "a table of cases reads best in one piece"
 )]
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
 
-mod kit;
+use crate::kit;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -190,7 +189,16 @@ fn walk(
     found.insert(name, text);
 }
 
-#[test]
+pub const CASES: &[crate::support::Case] = cases![
+    random_trees_come_back_the_same,
+    big_and_hollow_files_stay_small,
+    the_archive_is_an_ordinary_tar_with_oci_whiteouts,
+    hostile_archives_are_refused_and_leave_nothing,
+    restoring_needs_room_and_an_empty_place,
+    what_cannot_be_kept_is_counted_or_refused,
+    a_busy_upper_layer_gives_sound_archives,
+];
+
 fn random_trees_come_back_the_same() {
     let (mut entries, mut holes) = (0, 0);
     for seed in 0..20 {
@@ -244,14 +252,12 @@ fn random_trees_come_back_the_same() {
         entries > 300 && holes > 3,
         "{entries} entries, {holes} with holes"
     );
-    kit::again_as_user("random_trees_come_back_the_same");
 }
 
 fn sparse(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|stat| stat.is_file() && stat.blocks() * 512 < stat.len())
 }
 
-#[test]
 fn big_and_hollow_files_stay_small() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -279,7 +285,6 @@ fn big_and_hollow_files_stay_small() {
 }
 
 /// Another tar reader understands the archive.
-#[test]
 fn the_archive_is_an_ordinary_tar_with_oci_whiteouts() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -323,7 +328,6 @@ fn the_archive_is_an_ordinary_tar_with_oci_whiteouts() {
     );
 }
 
-#[test]
 fn hostile_archives_are_refused_and_leave_nothing() {
     let t = Tar::new;
     let sparse = |records: &[(&str, &[u8])], map: &[u8]| {
@@ -506,7 +510,6 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     }
 }
 
-#[test]
 fn restoring_needs_room_and_an_empty_place() {
     let dir = kit::scratch();
     let archive = dir.path().join("archive");
@@ -529,10 +532,8 @@ fn restoring_needs_room_and_an_empty_place() {
     let owner = fs::metadata(empty.join("a")).unwrap().uid();
     let expected = base().map_or(rustix::process::geteuid().as_raw(), |base| base + 0o1750);
     assert_eq!(owner, expected);
-    kit::again_as_user("restoring_needs_room_and_an_empty_place");
 }
 
-#[test]
 fn what_cannot_be_kept_is_counted_or_refused() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -569,7 +570,6 @@ fn what_cannot_be_kept_is_counted_or_refused() {
 }
 
 /// The sandbox goes on writing, truncating, deleting and swapping while snapshots are taken.
-#[test]
 fn a_busy_upper_layer_gives_sound_archives() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");

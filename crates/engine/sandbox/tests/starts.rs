@@ -1,13 +1,8 @@
 //! How processes come to be: by makers, by forks, without one; and that it makes no difference to be seen. As root, and as a
 //! normal user.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "tests with a main of their own; a panic is how they fail"
-)]
-
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]
-mod support;
+use crate::support;
 
 use std::time::{Duration, Instant};
 
@@ -468,60 +463,18 @@ fn what_runs_for_data_that_was_moved_is_found() {
     assert!(open().is_ok());
 }
 
-fn main() {
-    support::run(
-        "starts",
-        &[
-            (
-                "what_runs_for_data_that_was_moved_is_found",
-                what_runs_for_data_that_was_moved_is_found,
-            ),
-            (
-                "what_many_hold_open_is_not_counted_against_the_next",
-                what_many_hold_open_is_not_counted_against_the_next,
-            ),
-            (
-                "idle_sandboxes_are_small_and_closed",
-                idle_sandboxes_are_small_and_closed,
-            ),
-            (
-                "what_one_run_left_is_not_charged_to_the_next",
-                what_one_run_left_is_not_charged_to_the_next,
-            ),
-            (
-                "plain_programs_start_alike_both_ways",
-                plain_programs_start_alike_both_ways,
-            ),
-            (
-                "killed_makers_lose_only_what_they_had_not_made",
-                killed_makers_lose_only_what_they_had_not_made,
-            ),
-            (
-                "no_maker_of_an_earlier_template_is_used",
-                no_maker_of_an_earlier_template_is_used,
-            ),
-            (
-                "a_plain_program_is_in_the_namespaces_of_its_account",
-                a_plain_program_is_in_the_namespaces_of_its_account,
-            ),
-            (
-                "a_killed_launcher_is_named_and_takes_nothing_with_it",
-                a_killed_launcher_is_named_and_takes_nothing_with_it,
-            ),
-            ("makers_keep_nothing", makers_keep_nothing),
-            (
-                "sandboxes_are_the_same_both_ways",
-                sandboxes_are_the_same_both_ways,
-            ),
-            (
-                "what_is_asked_for_again_is_answered_again",
-                what_is_asked_for_again_is_answered_again,
-            ),
-            (
-                "what_is_stopped_on_its_way_up_ends",
-                what_is_stopped_on_its_way_up_ends,
-            ),
-        ],
-        &[],
-    );
-}
+pub const CASES: &[support::Case] = cases![
+    what_runs_for_data_that_was_moved_is_found,
+    what_many_hold_open_is_not_counted_against_the_next,
+    idle_sandboxes_are_small_and_closed,
+    what_one_run_left_is_not_charged_to_the_next,
+    plain_programs_start_alike_both_ways,
+    killed_makers_lose_only_what_they_had_not_made,
+    no_maker_of_an_earlier_template_is_used,
+    a_plain_program_is_in_the_namespaces_of_its_account,
+    a_killed_launcher_is_named_and_takes_nothing_with_it,
+    makers_keep_nothing,
+    sandboxes_are_the_same_both_ways,
+    what_is_asked_for_again_is_answered_again,
+    what_is_stopped_on_its_way_up_ends,
+];

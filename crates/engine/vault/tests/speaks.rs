@@ -1,5 +1,4 @@
 //! The client against a stand-in that speaks what Vault documents, over HTTPS.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,5 +1,4 @@
 //! A backup is taken while writes go on; a restore is all or nothing, wherever it breaks off; hostile backups change nothing.
-#![allow(clippy::unwrap_used, reason = "a test's helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::io::Cursor;

@@ -1,8 +1,6 @@
 //! Namespaces through the API, streams that end with their token, and audit events of every change.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,8 +1,6 @@
 //! Who may do what: every row of the table with every role, made from the table itself.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use harness::{Request, bare, config};
 use prism_api::{Access, ROUTES, Role};

@@ -1,8 +1,6 @@
 //! Bad input: every case gets a whole error body with a fitting status, changes nothing, and the server goes on.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use harness::{Request, Server, bare, config, http, server};
 use prism_api::Role;

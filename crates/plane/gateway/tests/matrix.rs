@@ -1,9 +1,7 @@
 //! Who may do what: every row of the table with every role, every kind of token and every namespace, made from the table itself
 //! and held against a real gateway.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use std::collections::BTreeSet;
 

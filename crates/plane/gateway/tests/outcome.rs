@@ -1,8 +1,6 @@
 //! `not_applied` is a promise: it is never said of a request that was, or may have been, carried out.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

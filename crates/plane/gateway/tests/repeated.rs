@@ -1,9 +1,7 @@
 //! Requests that are sent again under their idempotency key, when what they did is no longer so: they are answered as they were, or
 //! that they were carried out.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use harness::{Answer, Request, Server, bare, config};
 use prism_api::Role;

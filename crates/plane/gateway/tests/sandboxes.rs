@@ -1,8 +1,6 @@
 //! Sandboxes through the API, on a played node.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod harness;
+use crate::harness;
 
 use harness::{Request, Server, server};
 use prism_api::Role;

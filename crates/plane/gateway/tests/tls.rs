@@ -1,9 +1,8 @@
 //! The API over TLS: who is let in with a certificate and who is not, and what becomes of those who speak something else.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 #![allow(clippy::too_many_lines, reason = "tables of cases")]
 
-mod harness;
+use crate::harness;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
 //! What somebody else has signed: taken when it is what was asked for, whatever is changed of it not.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 use prism_identity::{
     ClusterId, Holder, Issuer, Key, Lifetime, NotAsAsked, Role, Root, Wanted, check_authority,

@@ -1,7 +1,5 @@
 //! Handshakes in memory: members are let in, and nobody else, for the reason that is told.
 
-#![expect(clippy::unwrap_used, reason = "a test's own certificates")]
-
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};

@@ -2,8 +2,6 @@
 //! partitions, lost disks and survivors of an older cluster. However it goes, there is one cluster at most, and nobody who could hear of
 //! one founds another.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prism_identity::ClusterId;

@@ -1,7 +1,6 @@
 //! A leader and its sessions: one that was held up judges nobody for it, and a session begins however much its worker has.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! A leader that does not know whether it still leads gives nobody more time for what may run once only.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 use std::time::Duration;

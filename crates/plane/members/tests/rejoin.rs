@@ -1,7 +1,6 @@
 //! A machine that was away for longer than its certificate is good: that opens nothing but a renewal, for as long as it is a member.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use kit::{cluster, hello, joining, node, now, until};
 use prism_identity::{Key, Lifetime, Role};

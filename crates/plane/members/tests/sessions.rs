@@ -1,7 +1,6 @@
 //! Members come, are what they joined as, and go when they are kept out.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,6 @@
 //! Whoever is not to come in does not, for the reason that is told, and the listener goes on.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 use std::time::Duration;

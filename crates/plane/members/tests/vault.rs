@@ -1,7 +1,6 @@
 //! A cluster whose certificates Vault signs: what Vault gives is looked at before anybody has it, and nothing is used up for nothing.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-mod kit;
+use crate::kit;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Multicast DNS, inside a network namespace that the test makes itself: nothing is sent to the network of this machine.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -24,7 +22,7 @@ fi
 ip addr add 10.213.0.1/24 dev mdns0
 ip link set mdns0 up multicast on
 ip route add 224.0.0.0/4 dev mdns0
-exec \"$0\" --exact servers_of_a_local_network_are_found --nocapture";
+exec \"$0\" --exact mdns::servers_of_a_local_network_are_found --nocapture";
 
 #[test]
 fn servers_of_a_local_network_are_found() {

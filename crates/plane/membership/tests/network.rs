@@ -1,8 +1,6 @@
 //! Many engines on a network in memory that loses, reorders, repeats, cuts and stops: who is there is found out, and nobody is slandered.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-mod kit;
+use crate::kit;
 
 use std::time::Duration;
 

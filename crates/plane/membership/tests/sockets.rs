@@ -1,7 +1,5 @@
 //! Real sockets on loopback: members meet on IPv4, IPv6 and both, leave, die and come back, replace their keys, and are left alone.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,10 +1,8 @@
 //! Labels of a node do not drift: they are part of the state that the servers keep together, said by the node itself, and an older word
 //! never takes the place of a newer one. Three servers in one process, with pipes between them that can be cut, and a node whose labels
 //! change all the time.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
-#[path = "../../../engine/raft/tests/net/mod.rs"]
-mod net;
+use crate::net;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,5 @@
 //! Workers with many live runs that are cut off and come back: over a connection whose bytes are counted, to a leader of this version
 //! or as to one of the version before. The worker and the control plane are real, what runs is a script.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

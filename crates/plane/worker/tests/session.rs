@@ -1,10 +1,5 @@
 //! A worker's session with a control plane and a runtime that do what a test says.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "the script is the test's own; a panic is how it fails"
-)]
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

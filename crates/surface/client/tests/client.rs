@@ -1,10 +1,7 @@
 //! The client against a real gateway: typed calls, streams, and what it does when connections are lost.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-#[path = "../../../plane/gateway/tests/harness/mod.rs"]
-mod harness;
-mod lossy;
+use crate::harness;
+use crate::lossy;
 
 use std::time::Duration;
 

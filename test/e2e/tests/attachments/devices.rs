@@ -1,6 +1,6 @@
 //! GPUs and other devices, on stand-in files that read as zeros.
 
-use crate::on_machine;
+use super::on_machine;
 
 const NVIDIA: &str =
     "for name in nvidia{0,1,ctl,-uvm} ttyUSB0; do mknod -m 666 /dev/$name c 1 5; done";

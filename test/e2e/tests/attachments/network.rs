@@ -1,7 +1,7 @@
 //! What a sandbox reaches, beside a web server, a name server that lies and a stand-in for a metadata service.
 
 fn in_world(lines: &str) {
-    crate::on_machine(include_str!("world.sh"), lines);
+    super::on_machine(include_str!("world.sh"), lines);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use prism_e2e::{Place, Server};
 use serde_json::json;
 
-use crate::{SMALL, submitted};
+use super::{SMALL, submitted};
 
 #[test]
 fn what_a_script_began_has_time_to_end_and_else_is_named() {

@@ -2,7 +2,7 @@
 
 use prism_e2e::{Place, Server};
 
-use crate::submitted;
+use super::submitted;
 
 #[test]
 fn an_item_is_data_also_to_a_shell_within_the_line() {

@@ -10,8 +10,8 @@ use anyhow::{Context, Result, bail, ensure};
 use prism_e2e::{Acknowledged, LIMIT, Leftovers, Oracle, Output, Place, Sandboxes, Server, until};
 use prism_faults::{Point, Process};
 
-use crate::plan::{Action, Scenario, plan};
-use crate::{grown, image, work};
+use super::plan::{Action, Scenario, plan};
+use super::{grown, image, work};
 
 /// The text of a failing disk, wherever it is told.
 const DISK: &str = "Input/output error";

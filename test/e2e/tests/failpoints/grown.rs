@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use prism_e2e::{Oracle, Place, Server};
 
-use crate::work;
+use super::work;
 
 /// Segments of the log until it counts as long.
 const SEGMENTS: u64 = 4;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use crate::case::{Case, Seen};
+use super::case::{Case, Seen};
 
 /// What the cases of a run have seen.
 #[derive(Debug, Default)]

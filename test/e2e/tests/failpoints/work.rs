@@ -4,7 +4,7 @@ use anyhow::Result;
 use prism_e2e::{Api, Oracle};
 use serde_json::json;
 
-use crate::image;
+use super::image;
 
 /// Tasks of the first job.
 const TASKS: u64 = 24;

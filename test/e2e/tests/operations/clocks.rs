@@ -1,6 +1,6 @@
 //! Sleep, and clocks that are set right.
 
-use crate::with_clock;
+use super::with_clock;
 
 #[test]
 fn after_a_season_asleep_or_switched_off_all_are_back_by_themselves() {

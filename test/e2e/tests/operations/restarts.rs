@@ -1,6 +1,6 @@
 //! A restart, a hangup or a new root is nobody's business but the server's.
 
-use crate::{on_both_stores, run};
+use super::{on_both_stores, run};
 
 #[test]
 fn tokens_contexts_and_waiting_commands_outlast_restarts_without_flags() {

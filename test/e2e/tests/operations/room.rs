@@ -1,6 +1,6 @@
 //! Disks and open files run out, and data lies where no sandbox can.
 
-use crate::{as_root, run};
+use super::{as_root, run};
 
 #[test]
 fn a_leader_whose_disk_is_full_hands_over() {
@@ -69,7 +69,7 @@ echo 'a long passphrase of many words' > phrase; on s1 backup --passphrase-file 
 
 #[test]
 fn a_worker_whose_disk_takes_no_writes_gets_no_work() {
-    crate::in_own_network(
+    super::in_own_network(
         r#"first; on s1 node cordon s1;
 worker s1 w1
 mount --bind -o ro w1/data/worker/writable w1/data/worker/writable; soon grep 'takes no writes' w1.log
@@ -80,7 +80,7 @@ umount w1/data/worker/writable; on s1 job wait held"#,
 
 #[test]
 fn a_change_of_the_root_waits_for_members_whose_disks_are_full() {
-    crate::in_own_network(
+    super::in_own_network(
         r#"mkdir w1 s3; mount -t tmpfs -o size=300m none w1; mount -t tmpfs -o size=300m none s3
 first; servers s1 s2 s3; worker s1 w1; soon says '^s3 .*voter' on s1 peer ls
 for full in w1 s3; do cat /dev/zero > $full/filler 2> /dev/null || true; done

@@ -1,6 +1,6 @@
 //! Servers come, go and move.
 
-use crate::{in_own_network, on_both_stores, run};
+use super::{in_own_network, on_both_stores, run};
 
 #[test]
 fn the_old_server_may_be_switched_off_as_soon_as_it_is_taken_out() {

@@ -1,6 +1,6 @@
 //! Tasks among several workers: called back, cancelled, or on one that lacks something.
 
-use crate::run;
+use super::run;
 
 #[test]
 fn followed_output_has_the_tasks_that_were_called_back() {

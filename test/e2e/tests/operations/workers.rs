@@ -1,6 +1,6 @@
 //! Workers that are removed, replaced, forgotten or labelled anew.
 
-use crate::run;
+use super::run;
 
 #[test]
 fn a_worker_that_was_removed_while_it_was_away_ends_what_it_runs() {
@@ -93,7 +93,7 @@ start w1 --token-file=new.token; soon says 'connected' tail -n 3 w1.log; says gp
 
 #[test]
 fn a_volume_that_only_a_worker_has_is_passed_on() {
-    crate::as_root(
+    super::as_root(
         r#"first; on s1 node cordon s1; on s1 server join-token > token; mkdir there; echo found > there/file
 echo 'mount -t tmpfs none "$PWD/mnt"; mkdir mnt/data; mount --bind there mnt/data; exec "$@"' > own; mkdir mnt
 limited="unshare -m sh own" start w1 --role=worker --name=w1 --allow-plain --join="$(door s1)" --token-file=token
@@ -114,7 +114,7 @@ start w1; soon on s1 sandbox exec box -- test -e kept; on s1 sandbox rm box"#,
 
 #[test]
 fn a_worker_that_gets_another_address_keeps_its_work() {
-    crate::in_own_network(
+    super::in_own_network(
         r#"unshare -n sleep 600 & there="nsenter -t $! -n"
 soon eval "[ \$(readlink /proc/$!/ns/net) != $(readlink /proc/self/ns/net) ]"
 ip link add name a0 type veth peer name b0 netns $!; ip addr add 10.9.0.1/24 dev a0; ip link set a0 up

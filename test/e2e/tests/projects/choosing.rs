@@ -1,6 +1,6 @@
 //! The example, seeds and the report.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn the_example_killed_in_the_middle_ends_with_the_model_of_a_run_by_hand() {

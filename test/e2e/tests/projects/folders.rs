@@ -1,6 +1,6 @@
 //! Environments and projects, here and on other nodes.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn the_active_environment_is_there_read_only() {

@@ -1,6 +1,6 @@
 //! Images from registries.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn a_usual_name_is_pulled_once_for_this_platform_through_a_mirror() {

@@ -1,6 +1,6 @@
 //! The files that tasks leave.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn equal_outputs_are_kept_once_and_come_in_ranges_after_a_restart() {

@@ -1,6 +1,6 @@
 //! Secrets as variables and files.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn a_secret_reaches_its_task_and_is_stored_nowhere_in_the_clear() {

@@ -1,6 +1,6 @@
 //! Volumes by name.
 
-use crate::bash;
+use super::bash;
 
 #[test]
 fn work_goes_where_its_volume_is_offered() {

@@ -1,6 +1,6 @@
 //! Commands behave as on a terminal of one's own.
 
-use crate::with_box;
+use super::with_box;
 
 #[test]
 fn ctrl_c_and_ctrl_backslash_reach_what_a_script_waits_for() {

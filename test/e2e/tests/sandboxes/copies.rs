@@ -1,6 +1,6 @@
 //! Files arrive whole, or that is said.
 
-use crate::with_box;
+use super::with_box;
 
 #[test]
 fn a_folder_comes_back_as_it_was() {

@@ -1,6 +1,6 @@
 //! What was made is kept until its owner removes it.
 
-use crate::with_box;
+use super::with_box;
 
 #[test]
 fn a_stopped_sandbox_keeps_its_name_and_its_files() {

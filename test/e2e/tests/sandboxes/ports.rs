@@ -1,6 +1,6 @@
 //! Servers inside are reached from here, and the other way round.
 
-use crate::with_box;
+use super::with_box;
 
 #[test]
 fn a_server_in_the_background_is_reached_until_its_sandbox_ends() {

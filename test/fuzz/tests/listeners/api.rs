@@ -3,8 +3,8 @@
 use prism_fuzz::{Dice, mutated};
 use prism_identity::connect_unjudged;
 
-use crate::net::{Tally, client_hello, exchange, play, sent, shaken};
-use crate::site::Site;
+use super::net::{Tally, client_hello, exchange, play, sent, shaken};
+use super::site::Site;
 
 /// Streams of each kind and round.
 const STREAMS: usize = 250;

@@ -8,8 +8,8 @@ use prism_membership::protocol::{Boot, MAX_BODY, Sealer};
 use prism_membership::{GossipKey, KeyRing};
 use prism_types::Id;
 
-use crate::net::Tally;
-use crate::site::Site;
+use super::net::Tally;
+use super::site::Site;
 
 /// Changed datagrams of a round.
 const DATAGRAMS: usize = 600;

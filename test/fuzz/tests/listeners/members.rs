@@ -11,8 +11,8 @@ use prism_members::Membership;
 use prism_types::{Id, NodeId, TokenId};
 use rustls::ClientConfig;
 
-use crate::net::{Tally, client_hello, exchange, long, play, sent, shaken};
-use crate::site::Site;
+use super::net::{Tally, client_hello, exchange, long, play, sent, shaken};
+use super::site::Site;
 
 /// Streams of each kind and round.
 const STREAMS: usize = 120;

@@ -287,29 +287,3 @@ pub fn names(dir: &Path) -> Vec<String> {
     names.sort();
     names
 }
-
-/// Runs one test of this file again as an ordinary user, when this process is root.
-pub fn again_as_user(test: &str) {
-    use std::os::unix::process::CommandExt;
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
-    // The test program may lie where that user cannot look; a copy is readable by all.
-    let dir = scratch();
-    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    fs::set_permissions(dir.path(), open).unwrap();
-    let program = dir.path().join("test");
-    fs::copy(std::env::current_exe().unwrap(), &program).unwrap();
-    let output = std::process::Command::new(&program)
-        .args(["--exact", test, "--test-threads=1"])
-        .env("TMPDIR", "/tmp")
-        .current_dir("/")
-        .uid(65534)
-        .gid(65534)
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let passed = output.status.success() && said.contains("1 passed");
-    assert!(passed, "as a user: {said}{errors}");
-}

@@ -18,74 +18,8 @@ pub type Case = (&'static str, fn());
 /// Longest that any test waits for anything: an emulated machine needs minutes for all probes at once.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// A user that owns nothing on any host.
-const NOBODY: u32 = 65_534;
-
-/// Runs the cases in this process, each in turn; as root first, then all over again as a normal user in a second process.
-pub fn run(suite: &str, cases: &[Case], root_only: &[&str]) {
-    prism_sandbox::maybe_supervise();
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    if args.iter().any(|a| a == "--list") {
-        for (name, _) in cases {
-            println!("{name}: test");
-        }
-        return;
-    }
-    let wanted: Vec<&String> = args.iter().filter(|a| !a.starts_with('-')).collect();
-    let root = is_root();
-    let who = if root { "root" } else { "user" };
-    let mut failed = Vec::new();
-    for (name, case) in cases {
-        let chosen = wanted.is_empty() || wanted.iter().any(|w| name.contains(w.as_str()));
-        if !chosen || !root && root_only.contains(name) {
-            continue;
-        }
-        let since = Instant::now();
-        let ok = std::panic::catch_unwind(case).is_ok();
-        let verdict = if ok { "ok" } else { "FAILED" };
-        println!(
-            "test {suite}::{name} ({who}) ... {verdict} {:?}",
-            since.elapsed()
-        );
-        if !ok {
-            failed.push(*name);
-        }
-    }
-    let mut bad = !failed.is_empty();
-    if root && std::env::var_os("PRISM_TEST_ROOT_ONLY").is_none() {
-        bad |= !again_as_user(&args);
-    }
-    if bad {
-        println!("failed as {who}: {failed:?}");
-        std::process::exit(1);
-    }
-}
-
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
-}
-
-/// The same tests as a normal user, from a copy of this program that such a user may run.
-fn again_as_user(args: &[String]) -> bool {
-    let dir = tempfile::Builder::new()
-        .prefix("prism-user-")
-        .tempdir_in("/tmp")
-        .unwrap();
-    std::os::unix::fs::chown(dir.path(), Some(NOBODY), Some(NOBODY)).unwrap();
-    let copy = dir.path().join("tests");
-    std::fs::copy("/proc/self/exe", &copy).unwrap();
-    std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let mut child = Command::new(&copy)
-        .args(args)
-        .env("TMPDIR", dir.path())
-        .env("HOME", dir.path())
-        .current_dir(dir.path())
-        .uid(NOBODY)
-        .gid(NOBODY)
-        .process_group(0)
-        .spawn()
-        .unwrap();
-    child.wait().unwrap().success()
 }
 
 /// A runtime in a directory of its own, and all it has told. Shut down at the end.

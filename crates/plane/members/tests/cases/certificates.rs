@@ -7,7 +7,7 @@ use prism_state::{Command, Whom};
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType};
 use sha2::{Digest, Sha256};
 
-use crate::forge::{
+use super::forge::{
     Above, Came, DAY, Says, Shown, cluster_id, elsewhere, issuer, issuer_by, root, show, spiffe,
     uri,
 };

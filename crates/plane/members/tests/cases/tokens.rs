@@ -8,7 +8,7 @@ use prism_types::{Millis, Reason, TokenId};
 use rcgen::SanType;
 use sha2::{Digest, Sha256};
 
-use crate::forge::{elsewhere, issuer, request, spiffe, uri};
+use super::forge::{elsewhere, issuer, request, spiffe, uri};
 use crate::kit::{cluster, cluster_with, joining, node};
 
 fn check(body: &str) -> String {

@@ -7,7 +7,7 @@ use bytes::Bytes as Blob;
 use prism_link::*;
 use prism_types::*;
 
-use crate::kit::{both, next_frame, raw_worker, sandbox, soon, started};
+use super::kit::{both, next_frame, raw_worker, sandbox, soon, started};
 
 #[tokio::test]
 async fn every_call_and_every_answer_crosses() {

@@ -8,7 +8,7 @@ use prism_wire::{WireError, carry_control, carry_worker};
 use proptest::prelude::*;
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 
-use crate::kit::{Echo, frame, greeted, next_frame, raw_worker, sandbox, soon};
+use super::kit::{Echo, frame, greeted, next_frame, raw_worker, sandbox, soon};
 
 /// What the control plane makes of a worker that sends this and closes.
 async fn sent(bytes: Vec<u8>) -> WireError {

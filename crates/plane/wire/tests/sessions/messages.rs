@@ -4,7 +4,7 @@ use prism_link::*;
 use prism_types::*;
 use prism_wire::WireError;
 
-use crate::kit::{both, soon, started};
+use super::kit::{both, soon, started};
 
 #[tokio::test]
 async fn messages_arrive_in_order_both_ways() {

@@ -7,7 +7,7 @@ use prism_types::*;
 use prism_wire::{WireError, carry_control};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
-use crate::kit::{both, frame, greeted, sandbox, started};
+use super::kit::{both, frame, greeted, sandbox, started};
 
 #[tokio::test]
 async fn who_lives_is_kept_and_who_is_silent_is_left() {

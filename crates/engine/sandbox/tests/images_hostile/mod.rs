@@ -5,13 +5,11 @@
     clippy::too_many_lines,
     reason = "a table of cases reads best in one piece"
 )]
-#![expect(clippy::unwrap_used, reason = "helpers of tests may fail like tests")]
 
-mod archives;
-mod documents;
-#[path = "../kit/mod.rs"]
-mod kit;
-mod layers;
+pub mod archives;
+pub mod documents;
+use crate::kit;
+pub mod layers;
 
 use std::fs;
 use std::path::Path;

@@ -1,10 +1,5 @@
 //! The runtime on the real kernel: what runs, what it tells, what it leaves behind. As root, and as a normal user.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "tests with a main of their own; a panic is how they fail"
-)]
-
 mod bounds;
 mod everyday;
 mod lives;
@@ -12,11 +7,10 @@ mod neighbours;
 mod reuse;
 mod runs;
 mod scarce;
-#[path = "../support/mod.rs"]
-mod support;
+use crate::support;
 
-/// What tests start this program for.
-fn be_another() {
+/// Runs as a helper process if a test started this program as one.
+pub fn maybe_run_helper() {
     let mut args = std::env::args().skip(1);
     match args.next().as_deref() {
         Some("daemon") => lives::daemon(&args.next().unwrap()),
@@ -33,8 +27,7 @@ const BY_SUBJECT: [&[support::Case]; 5] = [
     scarce::CASES,
 ];
 
-fn main() {
-    be_another();
+pub fn cases() -> Vec<support::Case> {
     let others: &[support::Case] = &[
         ("exits_are_told", runs::exits_are_told),
         (
@@ -94,10 +87,5 @@ fn main() {
         ("nothing_leaks", lives::nothing_leaks),
         ("the_host_is_described", runs::the_host_is_described),
     ];
-    support::run(
-        "runtime",
-        &[others, &BY_SUBJECT.concat()].concat(),
-        // A normal user may not write the kernel's sets of processors on most hosts.
-        &["who_crowds_is_held", "nobody_keeps_off_for_the_dead"],
-    );
+    [others, &BY_SUBJECT.concat()].concat()
 }

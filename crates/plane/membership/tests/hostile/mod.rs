@@ -1,10 +1,7 @@
 //! Datagrams of all the wrong kinds against one member of three: each is refused, counted under its reason, answered by nothing, and
 //! leaves everything as it was.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-
-#[path = "../kit/mod.rs"]
-mod kit;
+use crate::kit;
 
 mod liars;
 mod malformed;

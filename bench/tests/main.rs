@@ -1,0 +1,3 @@
+//! Integration tests of `prism-bench`, linked into one program.
+
+mod quick;

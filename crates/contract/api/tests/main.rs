@@ -1,0 +1,9 @@
+//! Integration tests of `prism-api`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod schema;
+
+mod openapi;
+mod submissions;
+mod table;

@@ -1,0 +1,3 @@
+//! Integration tests of `prism-store-kit`, linked into one program.
+
+mod fake;

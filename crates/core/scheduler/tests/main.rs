@@ -1,0 +1,10 @@
+//! Integration tests of `prism-scheduler`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+#[path = "../../state/tests/common/mod.rs"]
+mod common;
+mod rounds;
+
+mod plan;
+mod promises;

@@ -1,0 +1,10 @@
+//! Integration tests of `prism-spec`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod hostile_files;
+mod large;
+mod properties;
+mod requests;
+mod shell_lines;
+mod sweeps;

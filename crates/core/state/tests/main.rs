@@ -1,0 +1,19 @@
+//! Integration tests of `prism-state`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod common;
+
+mod audit;
+mod drain;
+mod gossip;
+mod jobs;
+mod members;
+mod namespaces;
+mod random;
+mod restore;
+mod retention;
+mod rotation;
+mod sandboxes;
+mod single;
+mod sweeps;

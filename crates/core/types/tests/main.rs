@@ -1,0 +1,3 @@
+//! Integration tests of `prism-types`, linked into one program.
+
+mod telling;

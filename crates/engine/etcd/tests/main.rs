@@ -1,0 +1,12 @@
+//! Integration tests of `prism-etcd`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod kit;
+
+mod conformance;
+mod crash;
+mod large;
+mod leaders;
+mod limits;
+mod secure;

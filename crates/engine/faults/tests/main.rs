@@ -1,0 +1,3 @@
+//! Integration tests of `prism-faults`, linked into one program.
+
+mod uses;

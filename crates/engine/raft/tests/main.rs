@@ -1,0 +1,11 @@
+//! Integration tests of `prism-raft`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod net;
+
+mod conformance;
+mod crash;
+mod damage;
+mod open;
+mod servers;

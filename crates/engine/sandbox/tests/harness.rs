@@ -1,0 +1,74 @@
+//! A sequential test harness that understands libtest's `--list`, `--exact` and name filters.
+
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+use crate::support::{Case, is_root};
+
+/// A user that owns nothing on any host.
+const NOBODY: u32 = 65_534;
+
+/// Lists test functions under their own names.
+macro_rules! cases {
+    ($($test:ident),* $(,)?) => { &[$((stringify!($test), $test)),*] };
+}
+
+/// Runs the selected tests. As root, repeats them as an ordinary user unless `PRISM_TEST_ROOT_ONLY` is set.
+pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let has_flag = |flag: &str| args.iter().any(|arg| arg == flag);
+    let filters: Vec<&String> = args.iter().filter(|a| !a.starts_with('-')).collect();
+    let is_selected = |name: &str| {
+        let matches = |f: &&String| name == *f || !has_flag("--exact") && name.contains(*f);
+        filters.is_empty() || filters.iter().any(matches)
+    };
+    let account = if is_root() { "root" } else { "user" };
+    let mut failed = Vec::new();
+    for (module, cases) in modules {
+        for (name, test) in *cases {
+            let name = format!("{module}::{name}");
+            if !is_selected(&name) {
+                continue;
+            }
+            if has_flag("--list") {
+                println!("{name}: test");
+            } else if is_root() || !root_only.contains(&name.as_str()) {
+                let passed = std::panic::catch_unwind(test).is_ok();
+                let verdict = if passed { "ok" } else { "FAILED" };
+                println!("test {name} ({account}) ... {verdict}");
+                failed.extend((!passed).then_some(name));
+            }
+        }
+    }
+    let repeats =
+        is_root() && !has_flag("--list") && std::env::var_os("PRISM_TEST_ROOT_ONLY").is_none();
+    if (!repeats || again_as_user(&args)) && failed.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    println!("failed as {account}: {failed:?}");
+    ExitCode::FAILURE
+}
+
+/// The same tests as a normal user, from a copy of this program that such a user may run.
+fn again_as_user(args: &[String]) -> bool {
+    let dir = tempfile::Builder::new()
+        .prefix("prism-user-")
+        .tempdir_in("/tmp")
+        .unwrap();
+    std::os::unix::fs::chown(dir.path(), Some(NOBODY), Some(NOBODY)).unwrap();
+    let copy = dir.path().join("tests");
+    std::fs::copy("/proc/self/exe", &copy).unwrap();
+    std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let mut child = Command::new(&copy)
+        .args(args)
+        .env("TMPDIR", dir.path())
+        .env("HOME", dir.path())
+        .current_dir(dir.path())
+        .uid(NOBODY)
+        .gid(NOBODY)
+        .process_group(0)
+        .spawn()
+        .unwrap();
+    child.wait().unwrap().success()
+}

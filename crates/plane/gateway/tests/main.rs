@@ -1,0 +1,16 @@
+//! Integration tests of `prism-gateway`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod harness;
+
+mod access;
+mod auth;
+mod hostile;
+mod jobs;
+mod matrix;
+mod outcome;
+mod repeated;
+mod sandboxes;
+mod slow;
+mod tls;

@@ -1,0 +1,3 @@
+//! Integration tests of `prism-cli`, linked into one program.
+
+mod examples;

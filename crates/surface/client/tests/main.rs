@@ -1,0 +1,9 @@
+//! Integration tests of `prism-client`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+#[path = "../../../plane/gateway/tests/harness/mod.rs"]
+mod harness;
+mod lossy;
+
+mod client;

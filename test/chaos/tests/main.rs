@@ -1,0 +1,3 @@
+//! Integration tests of `prism-chaos`, linked into one program.
+
+mod checker;

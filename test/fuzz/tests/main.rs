@@ -1,0 +1,4 @@
+//! Integration tests of `prism-fuzz`, linked into one program.
+
+mod listeners;
+mod quick;

@@ -8,6 +8,7 @@ mod fuzz;
 mod package;
 mod plots;
 mod process;
+mod profile;
 mod repo;
 mod test;
 mod tidy;
@@ -22,11 +23,13 @@ use repo::Repo;
 const HELP: &str = "\
 usage: cargo xtask COMMAND
 
-  test [--require all] [GROUP...]   run every group of tests, or some; skipped ones are named with the reason
-                                    (--require all: a skipped group is a failure)
-  test --long [GROUP...]            the same at full size: every failpoint, guide and check of the machines, and rustdoc
-  test --list                       name the groups
-  test --times [GROUP...]           and say which programs took longest
+  test [GROUP...]                   run the default tier, or some of its groups
+  test -p CRATE [FILTER...]         build and run one crate's tests, or those whose name contains a filter
+       --long                       add the long tier, at full size and optimised
+       --release, --dev             choose the profile
+       --require all                fail if this host cannot run a group
+       --times                      list the tests that took a second or more
+       --list                       list the groups
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs
   fuzz [--minutes N] [--parser NAME] [--seed N] [--input FILE]
                                     feed every parser with mutated input (10 minutes unless said), or one input again
@@ -67,11 +70,18 @@ fn run() -> Result<ExitCode> {
         Some("fix") => pass_on(repo.cargo().args(["fmt", "--all"])),
         Some("bench") => {
             // One of them measures the real server, from where cargo puts it beside the bench. In one build they share their libraries.
-            let bench = std::env::current_exe()?.with_file_name("prism-bench");
+            let bench = std::env::current_exe()?.with_file_name("../release/prism-bench");
             let built = repo
                 .cargo()
                 .args(["build", "--release", "--quiet", "--workspace"])
-                .args(["--bin", "prismd", "--bin", "prism-bench"])
+                .args([
+                    "--bin",
+                    "prismd",
+                    "--bin",
+                    "prismctl",
+                    "--bin",
+                    "prism-bench",
+                ])
                 .status();
             if !built.context("cargo could not be started")?.success() {
                 bail!("it does not build; nothing was measured");

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::sysroot;
+use crate::profile::Profile;
 use crate::repo::Repo;
 
 /// The two of them.
@@ -15,7 +16,7 @@ pub const PROGRAMS: [&str; 2] = ["prismctl", "prismd"];
 const NEWEST: (u32, u32) = (2, 31);
 
 /// The directory with the linked programs.
-pub fn programs(repo: &Repo, home: &Path) -> Result<PathBuf> {
+pub fn programs(repo: &Repo, profile: Profile, home: &Path) -> Result<PathBuf> {
     let root = sysroot::ready(home)?;
     let (root, triple) = (
         root.display(),
@@ -32,18 +33,21 @@ pub fn programs(repo: &Repo, home: &Path) -> Result<PathBuf> {
             format!("link-arg=-L{root}/lib/{triple}"),
         ];
         let mut command = repo.cargo();
-        command.args(["rustc", "--release", "--quiet", "--bin", name, "--"]);
+        command.args(["rustc", profile.flag(), "--quiet", "--bin", name, "--"]);
         command.args(flags.iter().flat_map(|flag| ["-C", flag]));
         made = made.and_then(|()| {
             run(&mut command)?;
-            fs::copy(repo.root.join("target/release").join(name), bin.join(name))?;
+            fs::copy(
+                repo.root.join(profile.directory()).join(name),
+                bin.join(name),
+            )?;
             check(&bin.join(name))
         });
     }
     // Puts this machine's own programs back into their place, which takes no time.
     run(repo
         .cargo()
-        .args(["build", "--release", "--quiet", "--bins"]))?;
+        .args(["build", profile.flag(), "--quiet", "--bins"]))?;
     made.map(|()| bin)
 }
 

@@ -17,20 +17,30 @@ use anyhow::{Context, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use crate::profile::Profile;
 use crate::repo::Repo;
 
 /// Makes both and prints where they are.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    let home = repo.root.join("target/package");
     let out = match args {
-        [] => home.clone(),
-        [flag, directory] if flag == "--out" => std::path::absolute(directory)?,
+        [] => None,
+        [flag, directory] if flag == "--out" => Some(std::path::absolute(directory)?),
         _ => bail!("usage: cargo xtask package [--out DIRECTORY]"),
     };
+    for path in create(repo, Profile::Release, out)? {
+        println!("{}", path.display());
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Creates the Debian package and the archive in `out`, by default `target/package`.
+pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<[PathBuf; 2]> {
+    let home = repo.root.join("target/package");
+    let out = out.unwrap_or_else(|| home.clone());
     for directory in [&home, &out] {
         fs::create_dir_all(directory).with_context(|| format!("making {directory:?}"))?;
     }
-    let programs = link::programs(repo, &home)?;
+    let programs = link::programs(repo, profile, &home)?;
     let files = tree::files(repo, &programs)?;
     let version = version(repo)?;
     let architecture = std::env::consts::ARCH;
@@ -39,8 +49,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let (name, content) = deb::package(repo, &version, &files)?;
     let package = out.join(name);
     put(&package, &content)?;
-    println!("{}\n{}", package.display(), archive.display());
-    Ok(ExitCode::SUCCESS)
+    Ok([package, archive])
 }
 
 /// The version that all crates have.

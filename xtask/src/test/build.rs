@@ -1,15 +1,25 @@
-//! The one build that all groups run: every binary and every test program, in the release profile.
+//! Builds the binaries and test programs, and finds them in cargo's output.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 
+use super::options::TestOptions;
+use crate::repo::Repo;
+
+/// The name of each crate's one integration test program.
+pub const INTEGRATION: &str = "integration";
+/// Crates whose tests start `prismd` or `prismctl`.
+const NEED_BINARIES: &[&str] = &["prism-bench", "prism-e2e", "prism-fuzz"];
+
 /// A test program that cargo built.
+#[derive(Clone)]
 pub struct TestProgram {
     /// Its package, such as `prism-raft`.
     pub package: String,
-    /// Its target: the library's name, or the file's in `tests/`.
+    /// Its target: the library's name, or [`INTEGRATION`].
     pub target: String,
     /// The program.
     pub path: PathBuf,
@@ -26,18 +36,54 @@ pub struct Built {
     pub binaries: PathBuf,
 }
 
-/// Arguments of the build.
-pub const ARGS: &[&str] = &[
-    "build",
-    "--release",
-    "--quiet",
-    "--workspace",
-    "--bins",
-    "--tests",
-    // Here it only has to work; `cargo xtask bench` builds it to measure.
-    "--config=profile.release.package.prism-bench.opt-level=0",
-    "--message-format=json-render-diagnostics",
-];
+/// The cargo commands that build what the options select.
+pub fn commands(repo: &Repo, options: &TestOptions) -> Result<Vec<Command>> {
+    let cargo = |args: &[&str]| {
+        let mut command = repo.cargo();
+        command.args(args).args([
+            options.profile.flag(),
+            "--quiet",
+            // Tests only check that the benchmarks run; `cargo xtask bench` optimises them.
+            "--config=profile.release.package.prism-bench.opt-level=0",
+            "--message-format=json-render-diagnostics",
+        ]);
+        command
+    };
+    let Some(name) = &options.package else {
+        return Ok(vec![cargo(&["build", "--workspace", "--bins", "--tests"])]);
+    };
+    let metadata = repo.metadata(&["--no-deps"])?;
+    let package = metadata["packages"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|p| p["name"] == *name || p["name"] == format!("prism-{name}"))
+        .with_context(|| format!("the workspace has no crate {name} or prism-{name}"))?;
+    let name = package["name"].as_str().unwrap_or_default();
+    let targets = test_targets(package);
+    anyhow::ensure!(!targets.is_empty(), "{name} has no tests");
+    // Selecting the root package builds nothing more, but gives every dependency the features
+    // it has in a full build, so that switching between crates recompiles nothing.
+    let mut commands = vec![cargo(&["test", "--no-run", "-p", "prism", "-p", name])];
+    commands[0].args(targets);
+    if NEED_BINARIES.contains(&name) {
+        commands.push(cargo(&["build", "--bins"]));
+    }
+    Ok(commands)
+}
+
+/// The cargo flags that select a package's targets with tests.
+fn test_targets(package: &Value) -> Vec<String> {
+    let targets = package["targets"].as_array().into_iter().flatten();
+    let flag = |target: &Value| match target["kind"][0].as_str()? {
+        "lib" => Some("--lib".to_owned()),
+        kind => Some(format!("--{kind}={}", target["name"].as_str()?)),
+    };
+    targets
+        .filter(|target| target["test"] == true)
+        .filter_map(flag)
+        .collect()
+}
 
 /// Reads what the build printed.
 pub fn read(output: &str) -> Result<Built> {

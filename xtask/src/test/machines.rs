@@ -1,19 +1,18 @@
-//! The groups `machines` and `containers`: Prism where people have it. The scripts in `test/machines` boot, install and check; here they
-//! are started, several at a time, and their lines are counted.
+//! The `machines` and `containers` groups: runs the scripts in `test/machines` and counts their results.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::XTASK;
-use super::groups::missing;
+use super::build::INTEGRATION;
+use super::host::missing;
 use super::report::{Counts, Outcome};
 use super::session::{Session, is_root};
+use crate::pass_on;
 use crate::repo::Repo;
-use crate::{pass_on, process};
 
 /// Each Debian that the package is for.
 const SUITES: [&str; 3] = ["bullseye", "bookworm", "trixie"];
@@ -31,18 +30,11 @@ const LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Makes the package that the machines install. Before anything else runs: it links the programs once more, in their place.
 pub fn package(session: &Session<'_>) -> Result<Outcome> {
-    if cannot().is_some() {
-        // The group will say why.
-        return Ok(Outcome::Ran {
-            counts: Counts::default(),
-            ok: true,
-            output: String::new(),
-        });
-    }
     for old in packages(session.repo)? {
         fs::remove_file(&old).with_context(|| format!("removing {old:?}"))?;
     }
-    session.check(Command::new(XTASK).arg("package"))
+    let made = crate::package::create(session.repo, session.options.profile, None);
+    Ok(made.map_or_else(|e| Outcome::broken(format!("{e:#}")), |_| Outcome::empty()))
 }
 
 fn packages(repo: &Repo) -> Result<Vec<PathBuf>> {
@@ -57,71 +49,77 @@ fn packages(repo: &Repo) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Makes the disks that are missing with what processor time others leave, and out of their sight. What fails here fails again at the
-/// boot, which tells why.
-pub fn make_disks(session: &Session<'_>) {
-    let Some(scratch) = session
-        .directory("disks")
-        .ok()
-        .filter(|_| cannot().is_none())
-    else {
-        return;
-    };
-    for suite in SUITES {
-        let mut command = Command::new("nice");
-        command.args(["-n", "19", "unshare", "--mount"]);
-        command.arg(session.repo.root.join("test/machines/disk.sh"));
-        let _told_at_the_boot = process::run(command.arg(suite), &scratch, LIMIT);
+/// The Debian releases of the selected tier.
+fn suites(session: &Session<'_>) -> &'static [&'static str] {
+    if session.options.long {
+        &SUITES
+    } else {
+        &["trixie"]
     }
 }
 
-/// Boots each Debian and checks it, all at the same time.
-pub fn run(session: &Session<'_>) -> Result<Outcome> {
-    if let Some(why) = cannot() {
-        return Ok(Outcome::Skipped(why));
+/// Creates missing VM disks at low priority, in a mount namespace so that other tests do not see the mounts.
+pub fn make_disks(session: &Session<'_>) {
+    if !session.options.has_group("machines") || unavailable().is_some() {
+        return;
     }
-    let files = session.directory("machines")?;
+    for suite in suites(session) {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19", "unshare", "--mount"]);
+        command.arg(session.repo.root.join("test/machines/disk.sh"));
+        // A failure happens again at boot, and is reported there.
+        let _ = session.run_within(command.arg(suite), LIMIT);
+    }
+}
+
+/// Boots and checks the VMs concurrently.
+pub fn run(session: &Session<'_>) -> Result<Outcome> {
+    let files = session.directory()?;
     let packages = packages(session.repo)?;
     let package = packages.first().context("there is no package")?;
     let tests = &session.built()?.tests;
-    let escape = tests.iter().find(|t| t.target == "escape");
-    let escape = &escape.context("there is no test program `escape`")?.path;
+    let escape = tests
+        .iter()
+        .find(|t| t.package == "prism-sandbox" && t.target == INTEGRATION);
+    let escape = &escape.context("the sandbox tests are not built")?.path;
     fs::copy(package, files.join("prism.deb")).context("copying the package")?;
     fs::copy(escape, files.join("escape")).context("copying the probes")?;
     let scripts = session.repo.root.join("test/machines");
     let check = |suite: &str| {
-        let scratch = session.directory(suite)?;
+        let scratch = session.directory()?;
         let mut command = Command::new(scripts.join("boot.sh"));
         command
             .arg(suite)
             .arg(&files)
             .arg(scripts.join("check.sh"))
             .env("TMPDIR", &scratch);
-        counted(suite, &mut command, &scratch)
+        counted(session, suite, &mut command)
     };
     std::thread::scope(|scope| {
-        let all = SUITES.map(|suite| scope.spawn(move || check(suite)));
-        let ended = all.map(|t| t.join().expect("what boots a machine does not panic"));
-        let [first, second, third] = ended;
-        Ok(first?.and(second?).and(third?))
+        let threads: Vec<_> = suites(session)
+            .iter()
+            .map(|suite| scope.spawn(move || check(suite)))
+            .collect();
+        threads
+            .into_iter()
+            .try_fold(Outcome::empty(), |sum, thread| {
+                Ok(sum.and(thread.join().expect("the runner does not panic")?))
+            })
     })
 }
 
 /// Runs the programs in containers of a Docker engine, the one that is there or one for this alone.
 pub fn containers(session: &Session<'_>) -> Result<Outcome> {
-    let why = cannot().or_else(|| missing(&["docker", "dockerd"]));
-    if let Some(why) = why {
-        return Ok(Outcome::Skipped(why));
-    }
-    let scratch = session.directory("containers")?;
+    let scratch = session.directory()?;
     let mut command = Command::new(session.repo.root.join("test/machines/containers.sh"));
     command
         .arg(&session.built()?.binaries)
         .env("TMPDIR", &scratch);
-    counted("container", &mut command, &scratch)
+    counted(session, "container", &mut command)
 }
 
-fn cannot() -> Option<String> {
+/// Why this host cannot run VMs, if it cannot.
+pub fn unavailable() -> Option<String> {
     if std::env::consts::ARCH != "x86_64" {
         return Some("the machines are x86-64, and this one is not".to_owned());
     }
@@ -132,8 +130,8 @@ fn cannot() -> Option<String> {
 }
 
 /// Runs a script of checks; each line `ok ...` or `FAILED ...` is one.
-fn counted(place: &str, command: &mut Command, scratch: &Path) -> Result<Outcome> {
-    let ended = process::run(command, scratch, LIMIT)?;
+fn counted(session: &Session<'_>, place: &str, command: &mut Command) -> Result<Outcome> {
+    let ended = session.run_within(command, LIMIT)?;
     let lines = |word: &str| ended.output.lines().filter(|l| l.starts_with(word)).count() as u64;
     let counts = Counts {
         passed: lines("ok "),
@@ -156,7 +154,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
             "usage: cargo xtask machines [anna@]SUITE [COMMAND], where SUITE is bullseye, bookworm or trixie"
         );
     };
-    if let Some(why) = cannot() {
+    if let Some(why) = unavailable() {
         bail!("{why}");
     }
     let (account, suite) = place.split_once('@').unwrap_or(("root", place));

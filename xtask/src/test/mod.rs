@@ -1,147 +1,114 @@
-//! `cargo xtask test`: the groups, in order and then in lanes, quiet unless something fails, and a last line that sums them up.
+//! `cargo xtask test`: builds, runs the selected groups and prints one row for each.
 
 pub mod build;
+mod catalog;
+mod checks;
 mod groups;
+mod host;
 pub mod machines;
+mod options;
 mod readme;
 mod report;
+mod runner;
 mod session;
+mod slots;
 
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
-use crate::pass_on;
 use crate::repo::Repo;
-use groups::{GROUPS, Group, Lane};
+use groups::{GROUPS, Group, Phase, Work};
+use options::TestOptions;
 use report::{Outcome, Report};
-use session::Session;
+use session::{As, Session};
 
-/// How many programs `--times` names.
-const SLOWEST: usize = 40;
-/// This program, which the build may have replaced since it was started.
-const XTASK: &str = "/proc/self/exe";
-/// Set to 1 by `--long`, for this program and every test that has a long form.
-const LONG: &str = "PRISM_TEST_LONG";
-/// Groups that run when they are named, or with `--long`.
-const ONLY_LONG: &[&str] = &["doc"];
-
-fn is_long() -> bool {
-    std::env::var_os(LONG).is_some_and(|value| value == "1")
-}
-
-struct Wanted {
-    require_all: bool,
-    times: bool,
-    groups: Vec<&'static Group>,
-}
-
-/// Runs the groups that the arguments name.
+/// Runs the tests that the arguments select.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     if args.iter().any(|a| a == "--list") {
         for group in GROUPS {
-            println!("{:<14}{}", group.name, group.about);
+            let tier = if group.long_only { "long" } else { "default" };
+            println!("{:<14}{tier:<9}{}", group.name, group.about);
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if args.iter().any(|a| a == "--long") {
-        let others = args.iter().filter(|a| *a != "--long");
-        return pass_on(Command::new(XTASK).arg("test").args(others).env(LONG, "1"));
-    }
-    let wanted = parse(args)?;
-    let mut session = Session::new(repo)?;
-    let mut report = Report::new(wanted.require_all);
-    if wanted.groups.iter().any(|g| g.needs_build) {
+    let options = TestOptions::parse(args)?;
+    let mut session = Session::new(repo, &options)?;
+    let mut report = Report::new(options.require_all);
+    if options.groups.iter().any(|g| g.phase != Phase::Lint) {
         let started = Instant::now();
         let built = session.build()?;
         report.add("build", started.elapsed(), built);
+        if session.built().is_err() {
+            return Ok(report.finish());
+        }
     }
-    if session.is_built() && wanted.groups.iter().any(|g| g.name == "machines") {
+    if options.has_group("machines") && machines::unavailable().is_none() {
         let started = Instant::now();
-        let made = machines::package(&session)?;
-        report.add("package", started.elapsed(), made);
+        let packaged = machines::package(&session)?;
+        report.add("package", started.elapsed(), packaged);
     }
-    let report = Mutex::new(report);
-    run_all(&wanted.groups, &session, &report)?;
-    let report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
-    if wanted.times {
-        println!("{:>10} {:>6}  program", "time", "busy");
-        for took in session.slowest(SLOWEST) {
-            let seconds = took.time.as_secs_f64();
-            println!("{seconds:>8.1} s {:>4} %  {}", took.busy, took.program);
+    let report = run_phases(&session, report);
+    if options.times {
+        for (took, label) in session
+            .times()
+            .iter()
+            .filter(|(took, _)| took.as_secs() > 0)
+        {
+            println!("{:>8.1} s  {label}", took.as_secs_f64());
         }
     }
     Ok(report.finish())
 }
 
-/// First what runs alone, then three lanes side by side; the spare one beside all of it.
-fn run_all(groups: &[&'static Group], session: &Session<'_>, report: &Mutex<Report>) -> Result<()> {
-    let lane = |lane: Lane, session: &Session<'_>| {
-        for group in groups.iter().filter(|g| g.lane == lane) {
-            let (took, outcome) = run(group, session);
+fn run_phases(session: &Session<'_>, report: Report) -> Report {
+    let report = Mutex::new(report);
+    let in_phase = |phase| {
+        session
+            .options
+            .groups
+            .iter()
+            .copied()
+            .filter(move |g| g.phase == phase)
+    };
+    let run = |group: &Group| {
+        let started = Instant::now();
+        if let Some(result) = run_group(group, session) {
+            let outcome = result.unwrap_or_else(|e| Outcome::broken(format!("{e:#}")));
             let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
-            report.add(group.name, took, outcome);
+            report.add(group.name, started.elapsed(), outcome);
         }
     };
-    let (spare, second, third) = (
-        session.beside("ps")?,
-        session.beside("py")?,
-        session.beside("pz")?,
-    );
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            if groups.iter().any(|g| g.name == "machines") {
-                machines::make_disks(&spare);
-            }
-            lane(Lane::Spare, &spare);
+            machines::make_disks(session);
+            in_phase(Phase::Lint).for_each(run);
         });
-        lane(Lane::Alone, session);
-        scope.spawn(|| lane(Lane::Second, &second));
-        scope.spawn(|| lane(Lane::Third, &third));
-        lane(Lane::First, session);
+        in_phase(Phase::Serial).for_each(run);
+        for group in in_phase(Phase::Concurrent) {
+            scope.spawn(move || run(group));
+        }
     });
-    Ok(())
+    report.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn run(group: &Group, session: &Session<'_>) -> (Duration, Outcome) {
-    let started = Instant::now();
-    let outcome = if group.needs_build && !session.is_built() {
-        Outcome::broken("not run: the build failed".to_owned())
-    } else {
-        (group.run)(session).unwrap_or_else(|e| Outcome::broken(format!("{e:#}")))
-    };
-    (started.elapsed(), outcome)
-}
-
-fn parse(args: &[String]) -> Result<Wanted> {
-    let mut wanted = Wanted {
-        require_all: false,
-        times: false,
-        groups: Vec::new(),
-    };
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--require" => match args.next().map(String::as_str) {
-                Some("all") => wanted.require_all = true,
-                other => bail!("--require expects all, found {other:?}"),
-            },
-            "--times" => wanted.times = true,
-            "--require=all" => wanted.require_all = true,
-            name => match GROUPS.iter().find(|g| g.name == name) {
-                Some(group) => wanted.groups.push(group),
-                None => {
-                    let names: Vec<_> = GROUPS.iter().map(|g| g.name).collect();
-                    bail!("no group {name:?}: expected {}", names.join(", "));
-                }
-            },
+/// Returns `None` if `-p` selected none of the group's tests.
+fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
+    let mut runs = Vec::new();
+    if let Work::Tests(suite, who) = group.work {
+        runs.extend(session.runs.iter().filter(|run| run.suite() == suite));
+        runs.retain(|run| who == As::Caller || run.depends_on_account());
+        if runs.is_empty() && session.options.package.is_some() {
+            return None;
         }
     }
-    if wanted.groups.is_empty() {
-        let is_due = |group: &&Group| is_long() || !ONLY_LONG.contains(&group.name);
-        wanted.groups = GROUPS.iter().filter(is_due).collect();
+    if let Some(reason) = (group.skip_reason)(session) {
+        return Some(Ok(Outcome::Skipped(reason)));
     }
-    Ok(wanted)
+    Some(match group.work {
+        Work::Tests(_, who) => runner::run_all(session, &runs, who),
+        Work::Check(check) => check(session),
+    })
 }

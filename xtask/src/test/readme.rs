@@ -6,13 +6,12 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
-use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use super::host;
 use super::report::{Counts, Outcome};
-use super::session::{As, Session, at_home, is_root};
+use super::session::{As, Session, at_home, command_as};
 
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
@@ -44,8 +43,8 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
         documents.push(format!("docs/guides/{}", name.to_string_lossy()));
     }
     documents.sort();
-    let is_both = is_root() && session.no_user_sandboxes()?.is_none();
-    let who: &[As] = match (is_both, super::is_long()) {
+    let is_both = host::second_account(session).is_none();
+    let who: &[As] = match (is_both, session.options.long) {
         (true, true) => &[As::Caller, As::User],
         (true, false) => &[As::User],
         (false, _) => &[As::Caller],
@@ -59,7 +58,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             if blocks
                 .iter()
                 .any(|b| b.lines().any(|l| l.starts_with("etcd ")))
-                && !has("etcd")
+                && host::etcd(session).is_some()
             {
                 counts.skipped += 1;
                 continue;
@@ -82,15 +81,9 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// Whether a program that a document calls is here; without it the document is left out, and counted so.
-fn has(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
-}
-
 /// Runs a script in a fresh home; answers what it printed if it failed.
 fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<String>> {
-    let stage = session.stage()?;
+    let stage = session.stage.clone();
     let home = session.home(uid)?;
     let (bin, work) = (home.join("bin"), home.join("work"));
     fs::create_dir(&bin)?;
@@ -104,35 +97,14 @@ fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<
     let path = std::env::join_paths([bin, stage].into_iter().chain(std::env::split_paths(
         &std::env::var_os("PATH").unwrap_or_default(),
     )))?;
-    let mut command = as_uid(uid, &script);
+    let mut command = command_as(uid, "bash");
+    command.arg("-x").arg(&script);
     command.current_dir(&work).env("PATH", path);
     at_home(&mut command, &home);
     // Root would keep its state in /var/lib otherwise, and find that of an earlier run there.
     command.env("XDG_STATE_HOME", home.join(".local/state"));
     let ended = session.run(&mut command).context("running a script")?;
     Ok((!ended.ok).then_some(ended.output))
-}
-
-fn as_uid(uid: Option<u32>, script: &Path) -> Command {
-    let mut command = match uid {
-        None => Command::new("bash"),
-        Some(uid) => {
-            let id = uid.to_string();
-            let mut command = Command::new("setpriv");
-            command.args([
-                "--reuid",
-                &id,
-                "--regid",
-                &id,
-                "--clear-groups",
-                "--",
-                "bash",
-            ]);
-            command
-        }
-    };
-    command.arg("-x").arg(script);
-    command
 }
 
 fn blocks(markdown: &str) -> Vec<String> {

@@ -30,6 +30,15 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// A success without tests.
+    pub fn empty() -> Self {
+        Self::Ran {
+            counts: Counts::default(),
+            ok: true,
+            output: String::new(),
+        }
+    }
+
     /// This and what ran beside it, as one.
     #[must_use]
     pub fn and(self, other: Self) -> Self {

@@ -28,6 +28,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             }
             problems.extend(of_tests(&source, target, &tested));
         }
+        problems.extend(unlinked_tests(repo, &path)?);
         if package["name"] == "prism" && package["default_run"] != "prismctl" {
             problems.push(format!(
                 "{path}: default-run is not prismctl, which the README relies on"
@@ -38,6 +39,31 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
         &repo.read("clippy.toml")?,
         &repo.read("crates/core/clippy.toml")?,
     ));
+    Ok(problems)
+}
+
+/// Each crate has one integration test program, so a file that `tests/main.rs` does not declare would never run.
+fn unlinked_tests(repo: &Repo, manifest: &str) -> Result<Vec<String>> {
+    let directory = manifest.replace("Cargo.toml", "tests");
+    let Ok(entries) = std::fs::read_dir(repo.root.join(&directory)) else {
+        return Ok(Vec::new());
+    };
+    let text = repo.read(manifest)?;
+    if !text.contains("autotests = false") || !text.contains("name = \"integration\"") {
+        return Ok(vec![format!(
+            "{manifest}: expected `autotests = false` and one [[test]] named integration"
+        )]);
+    }
+    let main = repo.read(&format!("{directory}/main.rs"))?;
+    let mut problems = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        let is_module = path.extension().is_some_and(|e| e == "rs") || path.join("mod.rs").exists();
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        if is_module && name != "main" && !main.contains(&format!("mod {name};")) {
+            problems.push(format!("{directory}/main.rs: `mod {name};` is missing"));
+        }
+    }
     Ok(problems)
 }
 

@@ -1,0 +1,195 @@
+//! Lists the built tests, sorts them into suites and selects those of the requested tier.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::build::{INTEGRATION, TestProgram};
+use super::options::TestOptions;
+use crate::repo::Repo;
+
+/// The file that names the tests of the long tier.
+const LONG_TESTS: &str = "test/long-tests.txt";
+
+/// Tests that need the same things from the host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Suite {
+    Clients,
+    Cluster,
+    EndToEnd,
+    Etcd,
+    Networks,
+    Programs,
+    Sandbox,
+    Unit,
+}
+
+/// One invocation of a test program: an integration test, or all unit tests of a crate.
+pub struct TestRun {
+    /// The program.
+    pub program: TestProgram,
+    /// The full names of the tests; never empty.
+    pub names: Vec<String>,
+}
+
+impl TestRun {
+    /// The crate and the test, as `test/long-tests.txt` spells them.
+    pub fn label(&self) -> String {
+        let name = if self.is_integration() {
+            &self.names[0]
+        } else {
+            "(unit tests)"
+        };
+        format!("{} {name}", self.program.package)
+    }
+
+    fn is_integration(&self) -> bool {
+        self.program.target == INTEGRATION
+    }
+
+    /// The top-level module of an integration test; empty for unit tests.
+    fn module(&self) -> &str {
+        let module = self.names[0].split("::").next();
+        module.filter(|_| self.is_integration()).unwrap_or_default()
+    }
+
+    /// The suite that this run belongs to.
+    pub fn suite(&self) -> Suite {
+        match (self.program.package.as_str(), self.module()) {
+            ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
+            ("prism-e2e", "programs") => Suite::Programs,
+            ("prism-e2e", "http_api") => Suite::Clients,
+            ("prism-e2e", "attachments" | "capture" | "lan" | "single_instance" | "tls")
+            | ("prism-membership", "mdns") => Suite::Networks,
+            (
+                "prism-e2e",
+                "cluster_example" | "cohort" | "gossip" | "ipv6" | "members" | "operations"
+                | "recovery" | "rotation" | "servers" | "slow_members" | "vault",
+            ) => Suite::Cluster,
+            ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
+            ("prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
+            _ => Suite::Unit,
+        }
+    }
+
+    /// Whether to repeat this run as an ordinary user. Protocols and storage do not depend on the account.
+    pub fn depends_on_account(&self) -> bool {
+        const MODULES: &[&str] = &[
+            "array_killed",
+            "golden_terminal",
+            "hostile_paths",
+            "jobs",
+            "memory",
+            "projects",
+            "recoveries",
+            "sandboxes",
+            "shutdown",
+            "surface",
+            "sweep_killed",
+            "sweeps",
+        ];
+        self.suite() == Suite::Sandbox || MODULES.contains(&self.module())
+    }
+}
+
+/// Selects what to run. A test that matches a filter runs whatever its tier.
+pub fn select(
+    repo: &Repo,
+    programs: &[TestProgram],
+    options: &TestOptions,
+) -> Result<Vec<TestRun>> {
+    let text = repo.read(LONG_TESTS)?;
+    let long = long_entries(&text)?;
+    let mut unmatched = long.clone();
+    unmatched.retain(|(package, _)| {
+        options.package.is_none() || programs.iter().any(|p| p.package == *package)
+    });
+    let mut runs = Vec::new();
+    for program in programs {
+        let mut names = list(program)?;
+        names.retain(|name| {
+            let matches = |(package, path): &(&str, &str)| {
+                *package == program.package && is_within(name, path)
+            };
+            unmatched.retain(|entry| !matches(entry));
+            match options.filters.as_slice() {
+                [] => options.long || !long.iter().any(matches),
+                filters => filters.iter().any(|filter| name.contains(filter)),
+            }
+        });
+        let per_process = if program.target == INTEGRATION {
+            1
+        } else {
+            usize::MAX
+        };
+        runs.extend(names.chunks(per_process).map(|names| TestRun {
+            program: program.clone(),
+            names: names.to_vec(),
+        }));
+    }
+    if let Some((package, path)) = unmatched.first() {
+        bail!("{LONG_TESTS}: {package} has no test or module {path}");
+    }
+    ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
+    Ok(runs)
+}
+
+/// Parses lines of the form `CRATE PATH`.
+fn long_entries(text: &str) -> Result<Vec<(&str, &str)>> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    lines
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(
+            |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+                [package, path] => Ok((package, path)),
+                _ => bail!("{LONG_TESTS}: expected CRATE PATH, found {line:?}"),
+            },
+        )
+        .collect()
+}
+
+/// Whether `path` is this test or a module that contains it.
+fn is_within(test: &str, path: &str) -> bool {
+    test.strip_prefix(path)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+fn list(program: &TestProgram) -> Result<Vec<String>> {
+    let path = &program.path;
+    let output = Command::new(path)
+        .arg("--list")
+        .output()
+        .with_context(|| format!("starting {path:?}"))?;
+    ensure!(
+        output.status.success(),
+        "{path:?} --list: {}",
+        output.status
+    );
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text
+        .lines()
+        .filter_map(|line| line.strip_suffix(": test"))
+        .map(str::to_owned)
+        .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_matches_whole_path_segments() {
+        assert!(is_within("sweeps::grid", "sweeps"));
+        assert!(is_within("sweeps::grid", "sweeps::grid"));
+        assert!(!is_within("sweeps::grid", "sweep"));
+    }
+
+    #[test]
+    fn an_entry_needs_a_crate_and_a_path() {
+        assert_eq!(
+            long_entries("# why\r\n\r\na  b::c\r\n").unwrap(),
+            [("a", "b::c")]
+        );
+        assert!(long_entries("b::c\n").is_err());
+    }
+}

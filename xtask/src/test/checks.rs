@@ -1,0 +1,99 @@
+//! Groups that run a tool instead of test programs: lints, rustdoc, the simulation and the chaos run.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::report::Outcome;
+use super::session::{BUILD_LIMIT, Session};
+use crate::tidy;
+
+/// Runs the tree checks, rustfmt and clippy.
+pub fn lints(session: &Session<'_>) -> Result<Outcome> {
+    let mut problems = tidy::problems(session.repo)?;
+    let fmt = session.run(
+        session
+            .repo
+            .cargo()
+            .args(["fmt", "--all", "--", "--check", "-l"]),
+    )?;
+    if !fmt.ok {
+        problems.push(format!(
+            "not formatted; run `cargo xtask fix`:\n{}",
+            fmt.output
+        ));
+    }
+    let mut clippy = session.repo.cargo_in_spare_time();
+    clippy.args([
+        "clippy",
+        "--quiet",
+        "--workspace",
+        "--all-targets",
+        "--",
+        "-D",
+        "warnings",
+    ]);
+    let clippy = session.run_within(&mut clippy, BUILD_LIMIT)?;
+    if !clippy.ok {
+        problems.push(clippy.output);
+    }
+    Ok(Outcome::Ran {
+        counts: Default::default(),
+        ok: problems.is_empty(),
+        output: problems.join("\n"),
+    })
+}
+
+/// Builds the API documentation, denying warnings.
+pub fn doc(session: &Session<'_>) -> Result<Outcome> {
+    let mut command = session.repo.cargo();
+    command.env("RUSTDOCFLAGS", "-D warnings").args([
+        "doc",
+        "--quiet",
+        "--workspace",
+        "--lib",
+        "--no-deps",
+    ]);
+    session.check(&mut command)
+}
+
+/// Checks the invariants on many seeds, then checks that the simulation finds each planted bug.
+pub fn sim(session: &Session<'_>) -> Result<Outcome> {
+    let program = session.built()?.binaries.join("prism-sim");
+    let seeds = if session.options.long { "2000" } else { "200" };
+    let runs: [&[&str]; 4] = [
+        &["--seeds", seeds],
+        &["--bugs"],
+        &["--year", "--seeds", seeds],
+        &["--year", "--bugs"],
+    ];
+    runs.into_iter().try_fold(Outcome::empty(), |sum, args| {
+        Ok(sum.and(session.check(Command::new(&program).args(args))?))
+    })
+}
+
+/// Runs a real cluster under faults.
+pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
+    let minutes = std::env::var("PRISM_CHAOS_MINUTES");
+    let minutes: u64 = match &minutes {
+        Ok(text) => text
+            .parse()
+            .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
+        Err(_) if session.options.long => 10,
+        Err(_) => 2,
+    };
+    let binaries = &session.built()?.binaries;
+    let mut command = Command::new(binaries.join("prism-chaos"));
+    command
+        .args(["--minutes", &minutes.to_string()])
+        .env("PRISM_BIN_DIR", binaries)
+        .env("PRISM_REPO_DIR", &session.repo.root);
+    let limit = Duration::from_secs((minutes + 20) * 60);
+    let ended = session.run_within(&mut command, limit)?;
+    Ok(Outcome::Ran {
+        counts: Default::default(),
+        ok: ended.ok,
+        output: ended.output,
+    })
+}

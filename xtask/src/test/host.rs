@@ -1,0 +1,96 @@
+//! What test groups need from the host. Each function returns the reason to skip a group, if there is one.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::session::{As, Session, command_as, is_root};
+
+/// Requires these programs on `PATH`.
+pub fn missing(programs: &[&str]) -> Option<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_not_there =
+        |name: &&&str| !std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
+    let missing: Vec<&str> = programs.iter().filter(is_not_there).copied().collect();
+    (!missing.is_empty()).then(|| {
+        format!(
+            "no {}; sudo scripts/setup-test-host installs it",
+            missing.join(", ")
+        )
+    })
+}
+
+/// Requires root.
+pub fn root(_: &Session<'_>) -> Option<String> {
+    (!is_root()).then(|| "not root".to_owned())
+}
+
+/// Requires etcd and its client.
+pub fn etcd(_: &Session<'_>) -> Option<String> {
+    missing(&["etcd", "etcdctl"])
+}
+
+/// Requires network namespaces with bridges, veth pairs and NAT.
+pub fn networks(session: &Session<'_>) -> Option<String> {
+    const SCRIPT: &str =
+        "ip link set lo up; ip link add br0 type bridge; ip link add v0 type veth peer name v1
+iptables -w -t nat -A POSTROUTING -o v0 -j MASQUERADE";
+    let mut command = Command::new("unshare");
+    command.args(["--net", "sh", "-ec", SCRIPT]);
+    missing(&["ip", "iptables"]).or_else(|| probe(session, command, "no network namespace"))
+}
+
+/// Requires user namespaces for an ordinary user.
+pub fn user_sandboxes(session: &Session<'_>) -> Option<String> {
+    let mut command = command_as(session.account(As::User), "unshare");
+    command.args(["--user", "--map-root-user", "--mount", "true"]);
+    probe(session, command, "no user namespaces for an ordinary user")
+}
+
+/// Requires root, so that the ordinary user is not the caller.
+pub fn second_account(session: &Session<'_>) -> Option<String> {
+    match is_root() {
+        true => user_sandboxes(session),
+        false => Some("the e2e group already ran as an ordinary user".to_owned()),
+    }
+}
+
+/// Requires the third-party programs in `/usr`, where sandboxes see them.
+pub fn programs(session: &Session<'_>) -> Option<String> {
+    const PROGRAMS: &str = "pg_ctlcluster redis-server nginx javac node go Rscript git chromium tmux gdb sqlite3 ffmpeg pandoc strace make fc-match curl";
+    let exists = |name: &str| {
+        ["/usr/bin", "/usr/sbin"]
+            .iter()
+            .any(|dir| Path::new(dir).join(name).exists())
+    };
+    let absent = PROGRAMS.split(' ').find(|name| !exists(name));
+    root(session)
+        .or(absent
+            .map(|name| format!("no {name} in /usr; sudo scripts/setup-test-host installs it")))
+}
+
+/// Requires the API clients and their generator.
+pub fn clients(session: &Session<'_>) -> Option<String> {
+    let absent = !Path::new("/opt/prism-test/clients").exists();
+    root(session)
+        .or(absent.then(|| "no clients; sudo scripts/setup-test-host installs them".to_owned()))
+}
+
+fn probe(session: &Session<'_>, mut command: Command, problem: &str) -> Option<String> {
+    match session.run(&mut command) {
+        Ok(ended) if ended.ok => None,
+        Ok(ended) => Some(format!("{problem} ({})", ended.output.trim())),
+        Err(e) => Some(format!("{e:#}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::missing;
+
+    #[test]
+    fn a_tool_that_is_not_there_is_named_with_what_brings_it() {
+        assert_eq!(missing(&["sh"]), None);
+        let why = "no iptables-of-nobody; sudo scripts/setup-test-host installs it";
+        assert_eq!(missing(&["sh", "iptables-of-nobody"]).as_deref(), Some(why));
+    }
+}

@@ -1,0 +1,122 @@
+//! The command line of `cargo xtask test`.
+
+use anyhow::{Context, Result, bail};
+
+use super::groups::{GROUPS, Group, Work};
+use crate::profile::Profile;
+
+/// What to build and run.
+pub struct TestOptions {
+    /// Treat a skipped group as a failure.
+    pub require_all: bool,
+    /// Print the duration of each slow test.
+    pub times: bool,
+    /// Run the long tier too.
+    pub long: bool,
+    /// The profile to build with.
+    pub profile: Profile,
+    /// Test only this crate.
+    pub package: Option<String>,
+    /// With `package`: run only tests whose name contains one of these.
+    pub filters: Vec<String>,
+    /// The groups to run.
+    pub groups: Vec<&'static Group>,
+}
+
+impl TestOptions {
+    /// Parses the arguments after `test`.
+    pub fn parse(args: &[String]) -> Result<Self> {
+        let (mut require_all, mut times, mut long) = (false, false, false);
+        let (mut profile, mut package, mut words) = (None, None, Vec::new());
+        let mut args = args.iter().map(String::as_str);
+        while let Some(arg) = args.next() {
+            match arg {
+                "--require" => match args.next() {
+                    Some("all") => require_all = true,
+                    other => bail!("--require expects all, found {other:?}"),
+                },
+                "--require=all" => require_all = true,
+                "--times" => times = true,
+                "--long" => long = true,
+                "--release" => profile = Some(Profile::Release),
+                "--dev" => profile = Some(Profile::Dev),
+                "-p" | "--package" if package.is_some() => bail!("{arg} can be given only once"),
+                "-p" | "--package" => {
+                    package = Some(args.next().context("-p expects a crate")?.to_owned());
+                }
+                flag if flag.starts_with('-') => {
+                    bail!("unknown option {flag}; see `cargo xtask help`")
+                }
+                word => words.push(word.to_owned()),
+            }
+        }
+        let all = GROUPS.iter();
+        let groups = if package.is_some() {
+            all.filter(|g| matches!(g.work, Work::Tests(..))).collect()
+        } else if words.is_empty() {
+            all.filter(|g| long || !g.long_only).collect()
+        } else {
+            words
+                .drain(..)
+                .map(|name| group(&name))
+                .collect::<Result<_>>()?
+        };
+        let default = if long { Profile::Release } else { Profile::Dev };
+        Ok(Self {
+            require_all,
+            times,
+            long,
+            profile: profile.unwrap_or(default),
+            package,
+            filters: words,
+            groups,
+        })
+    }
+
+    /// Whether this group will run.
+    pub fn has_group(&self, name: &str) -> bool {
+        self.groups.iter().any(|group| group.name == name)
+    }
+}
+
+fn group(name: &str) -> Result<&'static Group> {
+    GROUPS.iter().find(|g| g.name == name).with_context(|| {
+        let names: Vec<_> = GROUPS.iter().map(|g| g.name).collect();
+        format!("no group {name:?}: expected {}", names.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<TestOptions> {
+        TestOptions::parse(
+            &line
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    #[test]
+    fn words_are_filters_with_a_crate_and_groups_without() {
+        let options = parse("-p gateway auth").unwrap();
+        assert_eq!(options.filters, ["auth"]);
+        assert!(!options.has_group("tidy"));
+        assert!(parse("auth").is_err());
+    }
+
+    #[test]
+    fn the_long_tier_adds_groups_and_optimises() {
+        let (default, long) = (parse("").unwrap(), parse("--long").unwrap());
+        assert_eq!(
+            (default.profile, default.has_group("chaos")),
+            (Profile::Dev, false)
+        );
+        assert_eq!(
+            (long.profile, long.has_group("chaos")),
+            (Profile::Release, true)
+        );
+    }
+}

@@ -1,0 +1,88 @@
+//! Runs test programs concurrently, each process with its own home directory.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::Result;
+
+use super::catalog::{Suite, TestRun};
+use super::report::{Counts, Outcome};
+use super::session::{As, Session, at_home, command_as};
+
+/// Runs all of `runs` and sums their results.
+pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: As) -> Result<Outcome> {
+    // Sandbox tests count the host's cgroups, mounts and memory, so they run one at a time.
+    let is_serial = runs.iter().any(|run| run.suite() == Suite::Sandbox);
+    let threads = if is_serial { 1 } else { session.slots.capacity };
+    let next = AtomicUsize::new(0);
+    let work = || -> Result<Outcome> {
+        let mut outcome = Outcome::empty();
+        while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+            outcome = outcome.and(session.slots.run(|| run_one(session, run, who))?);
+        }
+        Ok(outcome)
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        threads
+            .into_iter()
+            .try_fold(Outcome::empty(), |sum, thread| {
+                Ok(sum.and(thread.join().expect("the runner does not panic")?))
+            })
+    })
+}
+
+fn run_one(session: &Session<'_>, run: &TestRun, who: As) -> Result<Outcome> {
+    let uid = session.account(who);
+    let mut command = command(session, run, uid)?;
+    // Without the variable, the sandbox tests would repeat themselves as an ordinary user.
+    command
+        .args(["--quiet", "--exact"])
+        .args(&run.names)
+        .env("PRISM_TEST_ROOT_ONLY", "1")
+        .env_remove("CARGO");
+    at_home(&mut command, &session.home(uid)?);
+    let ended = session.run(&mut command)?;
+    let label = run.label() + if uid.is_some() { " (user)" } else { "" };
+    let output = match ended.ok {
+        true => String::new(),
+        false => format!(
+            "FAILED {label} ({} s):\n{}\n",
+            ended.took.as_secs(),
+            ended.output
+        ),
+    };
+    session.record_time(ended.took, label);
+    Ok(Outcome::Ran {
+        counts: Counts::of(&ended.output),
+        ok: ended.ok,
+        output,
+    })
+}
+
+fn command(session: &Session<'_>, run: &TestRun, uid: Option<u32>) -> Result<Command> {
+    let program = &run.program;
+    let (path, [package, binaries, repo]) = match uid {
+        None => (
+            program.path.clone(),
+            [
+                &program.directory,
+                &session.built()?.binaries,
+                &session.repo.root,
+            ],
+        ),
+        Some(_) => (
+            session
+                .stage
+                .join(program.path.file_name().unwrap_or_default()),
+            [&session.stage; 3],
+        ),
+    };
+    let mut command = command_as(uid, path);
+    command
+        .current_dir(package)
+        .env("CARGO_MANIFEST_DIR", package)
+        .env("PRISM_BIN_DIR", binaries)
+        .env("PRISM_REPO_DIR", repo);
+    Ok(command)
+}

@@ -1,0 +1,45 @@
+//! A first-come, first-served limit on the number of tests that run at once.
+
+use std::sync::{Condvar, Mutex, PoisonError};
+
+/// A fair counting semaphore.
+pub struct TestSlots {
+    /// How many tests may run at once.
+    pub capacity: usize,
+    tickets: Mutex<Tickets>,
+    released: Condvar,
+}
+
+#[derive(Default)]
+struct Tickets {
+    issued: usize,
+    returned: usize,
+}
+
+impl TestSlots {
+    /// Sizes the limit for this machine. Most tests wait more than they compute, so it exceeds the CPU count.
+    pub fn for_host() -> Self {
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            capacity: (cpus + 3).min(16),
+            tickets: Mutex::default(),
+            released: Condvar::new(),
+        }
+    }
+
+    /// Waits for a free slot and holds it while `work` runs.
+    pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+        let lock = || self.tickets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tickets = lock();
+        tickets.issued += 1;
+        let ticket = tickets.issued;
+        drop(
+            self.released
+                .wait_while(tickets, |t| ticket > t.returned + self.capacity),
+        );
+        let result = work();
+        lock().returned += 1;
+        self.released.notify_all();
+        result
+    }
+}

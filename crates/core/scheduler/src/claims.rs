@@ -1,11 +1,6 @@
-//! Claims: who cannot get its share because others hold the room has a claim to the nodes where it comes free.
-//!
-//! There nobody else gets what it may need, so that room comes free without stopping anything. A job may claim room from jobs of lower priority,
-//! from jobs above their share, from those that have nothing left to begin, and, while it has none at all, from younger ones. All other
-//! nodes work on.
-//!
-//! Nobody says how long a task takes, so a claim begins where most is free, and moves to a node whose tasks have turned out much
-//! shorter than the wait. As the wait grows, more tasks are short beside it, and the claim comes to rest.
+//! Reserves nodes for jobs below their fair share, without preemption. A job may claim capacity from lower-priority
+//! jobs, jobs above their share or with nothing queued, and (while it has none) younger jobs. Task durations are
+//! unknown, so a claim starts on the emptiest node and moves to one whose tasks prove much shorter than the wait.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What placement is told besides the state: coefficients, bounds, and what each node last said.
+//! Scheduler inputs other than the state: weights, limits and each node's latest report.
 
 /// What the leader has heard from a node; not replicated.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -1,4 +1,4 @@
-//! Why a job or sandbox is where it is, or waits: a sentence, and a verdict for each node.
+//! Explains why a job or sandbox is waiting or where it runs, with a verdict for each node.
 
 use std::collections::BTreeMap;
 
@@ -126,13 +126,13 @@ fn name_claims(
         };
         match &mut node.verdict {
             Verdict::Dropped(why) => {
-                why.push_str(&format!(" (what comes free is kept for {whom})"))
+                why.push_str(&format!(" (freed capacity is reserved for {whom})"))
             }
             Verdict::Fits(_) if claimant.id() == job.id() => {}
             fits @ Verdict::Fits(_) => {
                 let needs = amount(claimant.each());
                 *fits = Verdict::Dropped(format!(
-                    "keeps its room for {whom}, which waits for {needs}"
+                    "is reserved for {whom}, which is waiting for {needs}"
                 ));
             }
         }
@@ -142,7 +142,7 @@ fn name_claims(
 /// The bound within which no two runs of a task of a single-instance job live.
 fn bound() -> String {
     format!(
-        "single instance: a run ends by itself {LEASE_KILL} after the last word that a leader confirmed to its node, and the next begins {LEASE_WAIT} after its node was last heard of at the earliest"
+        "single instance: an attempt is killed {LEASE_KILL} after a leader last renewed its node's lease, and the next attempt starts no sooner than {LEASE_WAIT} after that node's last heartbeat"
     )
 }
 
@@ -151,12 +151,12 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::K
     let counts = job.counts();
     if r.state.is_final() || r.cancel.is_some() {
         return match r.message.is_empty() {
-            true => format!("it is over: {}", r.state),
+            true => format!("the job has finished: {}", r.state),
             false => format!("{}: {}", r.state, r.message),
         };
     }
     if r.paused {
-        return "it is paused; prismctl job resume lets it go on".to_owned();
+        return "the job is paused; resume it with prismctl job resume".to_owned();
     }
     let mut living = r.waiting_for.iter().filter(|id| {
         state
@@ -171,24 +171,24 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::K
             false => String::new(),
         };
         return match living.count() {
-            0 => format!("it waits until job {what} ({first}) completes{paused}"),
-            more => format!("it waits until job {what} ({first}) and {more} more complete{paused}"),
+            0 => format!("waiting for job {what} ({first}) to complete{paused}"),
+            more => format!("waiting for job {what} ({first}) and {more} more to complete{paused}"),
         };
     }
     let retrying = counts.of(TaskState::Retrying);
     if job.ready_len() == 0 {
         return format!(
-            "no task is queued: {} on nodes, {retrying} to be tried again",
+            "no task is queued: {} on nodes, {retrying} waiting to retry",
             counts.placed()
         );
     }
     let waiting = match job.ready_len() {
-        1 => "1 task waits".to_owned(),
-        n => format!("{n} tasks wait"),
+        1 => "1 task is waiting".to_owned(),
+        n => format!("{n} tasks are waiting"),
     };
     if job.lanes_left() == 0 {
         let limit = job.spec().concurrency.unwrap_or_default();
-        return format!("{waiting} because its concurrency of {limit} is used up");
+        return format!("{waiting} because the job has reached its concurrency limit of {limit}");
     }
     let spec = job.spec();
     // No quota is the reason where no node could run it.
@@ -198,13 +198,13 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::K
             return format!("{waiting}: {quota}");
         }
         if kept.quota_for_sandbox {
-            return format!("{waiting}: the rest of its namespace's quota is kept for a sandbox");
+            return format!("{waiting}: the remaining namespace quota is reserved for a sandbox");
         }
         if let Some(first) = kept.quota.and_then(|id| state.job(id)) {
             let (namespace, name, needs) =
                 (&spec.namespace, &first.spec().name, amount(first.each()));
             return format!(
-                "{waiting}: the rest of the quota of namespace {namespace} is kept for job {name}, which waits for {needs}"
+                "{waiting}: the remaining quota of namespace {namespace} is reserved for job {name}, which is waiting for {needs}"
             );
         }
     }
@@ -228,12 +228,12 @@ fn quota_sentence(state: &State, namespace: &Name, need: &Resources, tasks: u32)
 fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
     let needs = format!("needs {}", amount(need));
     if nodes.is_empty() {
-        return format!("{needs}: there is no node");
+        return format!("{needs}: the cluster has no nodes");
     }
     let fits = nodes.iter().find(|n| matches!(n.verdict, Verdict::Fits(_)));
     if let Some(node) = fits {
         return format!(
-            "{needs}: {} has room, it is placed with its turn",
+            "{needs}: {} has capacity, so it will be scheduled in queue order",
             node.name
         );
     }
@@ -301,8 +301,12 @@ fn dropped(
     asks: Asks<'_>,
 ) -> Option<String> {
     let record = node.record();
-    let too_small = (!need.limit.fits(&record.capacity))
-        .then(|| format!("has only {} in all", lacking(need.limit, &record.capacity)));
+    let too_small = (!need.limit.fits(&record.capacity)).then(|| {
+        format!(
+            "has only {} in total",
+            lacking(need.limit, &record.capacity)
+        )
+    });
     if let Some(why) = closed(node, view) {
         // Nobody is to wait for a machine to come back that could not run it then.
         return Some(too_small.map_or(why.clone(), |small| format!("{small} ({why})")));

@@ -1,4 +1,4 @@
-//! What is fair within one priority: an equal part of the room for each namespace, and of that for each of its jobs.
+//! Fair sharing within one priority: capacity is split equally between namespaces, then between their jobs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

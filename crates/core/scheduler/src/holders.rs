@@ -1,4 +1,4 @@
-//! Who holds a node that has too little room, for whoever waits for it. Only what is in the same namespace is named.
+//! Lists the jobs and sandboxes that occupy a full node. Only those in the caller's namespace are named.
 
 use prism_state::{Node, State};
 use prism_types::{JobId, Name, Resources};

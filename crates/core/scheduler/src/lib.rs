@@ -1,8 +1,6 @@
-//! Placement: what of the queue runs where. Filter the nodes, score what is left, and fill by ranges.
-//!
-//! [`plan`] is a pure function of the state, of what the leader has heard from each node, and of the coefficients. It never
-//! changes the state: its plan goes through `decide`, which checks everything again. Called by the control loop's scheduling
-//! round; [`explain_job`] and [`explain_sandbox`] answer people.
+//! The scheduler: filters nodes, scores them and assigns ranges of queued tasks. [`plan`] is a pure function of the
+//! state, node reports and weights, and `decide` validates its result again. [`explain_job`] and [`explain_sandbox`]
+//! describe the outcome to users.
 
 #![forbid(unsafe_code)]
 

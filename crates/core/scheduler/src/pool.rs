@@ -1,7 +1,5 @@
-//! The nodes of one planning round, with what this round has already given away.
-//!
-//! Built once per round. Candidates for a thing are found by free processor time, so full nodes are never looked at, and
-//! only a sample of a large pool is scored.
+//! Tracks the free capacity of nodes during one scheduling round. Nodes are indexed by free CPU, so full ones are
+//! skipped, and only a sample of a large cluster is scored.
 
 use std::collections::BTreeMap;
 
@@ -100,17 +98,19 @@ impl<'a> Need<'a> {
     /// Why a node can never run it, room left aside.
     pub(crate) fn misfit(&self, node: &Node, view: Option<&NodeView>) -> Option<String> {
         if self.single && view.is_some_and(|view| !view.leases) {
-            return Some("is of a version that keeps no leases".to_owned());
+            return Some(
+                "runs an older version that does not support single-instance leases".to_owned(),
+            );
         }
         if self.is_staged && view.is_some_and(|view| !view.stages) {
             return Some(
-                "is of a version that does not know all that the spec asks for".to_owned(),
+                "runs an older version that does not support every field of this spec".to_owned(),
             );
         }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
         if let Some(why) = avoiding.and_then(|(job, now)| left_out(node, job, now)) {
-            return Some(format!("is left out: {why}"));
+            return Some(format!("is excluded: {why}"));
         }
         match self.job {
             Some(job) => misfit(record, job.spec()),
@@ -151,7 +151,7 @@ pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<String> {
     match view {
         None => Some("not connected".to_owned()),
         Some(view) if view.pressure => Some("under memory or disk pressure".to_owned()),
-        Some(view) if view.behind => Some("behind with what was sent to it".to_owned()),
+        Some(view) if view.behind => Some("still processing earlier assignments".to_owned()),
         Some(_) => None,
     }
 }
@@ -162,12 +162,12 @@ fn left_out(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
     let others = job.lanes().keys().any(|other| *other != no);
     if let Some(failed) = job.seen().only_fails_on(no, others) {
         Some(format!(
-            "{failed} tasks of the job failed there and none completed, while its tasks on other nodes do not fail so"
+            "{failed} of the job's tasks failed there and none completed, unlike on other nodes"
         ))
     } else if job.would_fail_again_on(no, now) {
-        Some("the last attempt failed there at once, so the next waits for another node: for 30 s at most, unless it could not start there".to_owned())
+        Some("the last attempt failed there immediately, so the retry waits for another node (for up to 30 s, or longer if the attempt could not start)".to_owned())
     } else {
-        let why = "tasks of several jobs failed there and completed elsewhere; once it is mended, cordon and uncordon it";
+        let why = "tasks of several jobs failed there and completed elsewhere; fix the node, then cordon and uncordon it";
         node.is_failing_for(job).then(|| why.to_owned())
     }
 }

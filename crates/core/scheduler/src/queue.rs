@@ -1,5 +1,5 @@
-//! Who takes part in a round. Jobs that ask for the same fit the same nodes, so they stand in one line: thousands that find no room cost
-//! one look, and are in nobody's way.
+//! Selects the jobs for a scheduling round. Jobs with identical requirements share a queue, so thousands that do not
+//! fit cost one check and block no other job.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

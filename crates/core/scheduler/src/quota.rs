@@ -1,6 +1,4 @@
-//! What the quotas of namespaces leave in one planning round.
-//!
-//! Only namespaces with a limit are here, so without any, a look costs nothing.
+//! Tracks remaining namespace quota during one scheduling round. Namespaces without limits cost nothing.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;

@@ -1,4 +1,5 @@
-//! What was sent ahead to wait on a node, and is called back: for another's claim or quota, from a node that fails it, or to room elsewhere.
+//! Recalls tasks queued on a node when another job needs the capacity or quota, the node keeps failing them, or another
+//! node is free.
 
 use std::cmp::Reverse;
 

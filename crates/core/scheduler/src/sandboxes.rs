@@ -1,4 +1,4 @@
-//! Sandboxes that wait for a place, oldest first, each to the best node with room.
+//! Schedules pending sandboxes, oldest first, on the best node with capacity.
 
 use prism_spec::IsolationSpec;
 use prism_state::State;

@@ -1,4 +1,4 @@
-//! How good a node is for a thing, in named terms, so that `explain` can show them.
+//! Scores nodes. Each term is named so that `explain` can show it.
 
 use prism_types::Resources;
 

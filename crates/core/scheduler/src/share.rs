@@ -1,4 +1,4 @@
-//! One job in a planning round: what it still wants, and what it has been given.
+//! One job's remaining demand and allocations during a scheduling round.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,6 @@
-//! Tasks: by priority, and within one fairly between namespaces and their jobs (`fair`).
-//!
-//! A job's tasks run in lanes: room on a node that stays granted while the job has tasks there. A round first widens lanes
-//! up to each job's fair share, then gives the rest of the room to whoever wants it, then sends tasks ahead to wait on nodes
-//! that want them. Who cannot get its share has a claim (`claims`), and what waits in the wrong place is called back (`recalls`).
+//! Schedules tasks by priority, then by fair share. Tasks run in concurrency slots, which stay allocated while the job
+//! has tasks on the node. Each round grants slots up to the fair share, distributes the remaining capacity, then queues
+//! further tasks on nodes that ask for them.
 
 use prism_state::{Placement, State};
 use prism_types::{JobId, NodeId};

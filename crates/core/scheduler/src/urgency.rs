@@ -1,4 +1,5 @@
-//! Priorities order the jobs of one namespace, and raise none above another namespace's: the most urgent that wait in each count as 0.
+//! Normalises priorities so that they only order jobs within a namespace: the highest waiting priority in each counts
+//! as 0.
 
 use std::collections::BTreeMap;
 

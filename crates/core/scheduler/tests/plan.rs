@@ -1,4 +1,4 @@
-//! Plans: accepted as they are, fair, within capacity, and every job comes to its end under them.
+//! Tests that plans are valid, fair and within capacity, and that every job finishes.
 
 use crate::common;
 use crate::rounds;
@@ -108,7 +108,7 @@ fn a_job_that_fits_nowhere_holds_nobody_up() {
     let why = explain_job(&w.state, &views(2, 0), &Config::default(), w.job(huge));
     assert_eq!(
         why.sentence,
-        "2 tasks wait; each needs 64 cpu, 256Mi memory: n0 has only 2 cpu in all, n1 has only 2 cpu in all"
+        "2 tasks are waiting; each needs 64 cpu, 256Mi memory: n0 has only 2 cpu in total, n1 has only 2 cpu in total"
     );
 }
 
@@ -147,7 +147,7 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
             "under memory or disk pressure",
             "2.31",
             "0.31",
-            "behind with what was sent to it"
+            "still processing earlier assignments"
         ]
     );
     let (_, plan) = round(&mut w, &v);
@@ -314,7 +314,7 @@ fn who_waits_is_told_who_holds_a_node_and_of_other_namespaces_only_how_much() {
         "job {} holds 500m cpu and others 1500m cpu",
         w.job(other).spec().name
     );
-    let claim = "(what comes free is kept for this job)";
+    let claim = "(freed capacity is reserved for this job)";
     assert!(told.ends_with(&format!("{held} {claim}")), "{told}");
 }
 
@@ -341,7 +341,7 @@ fn a_quota_bounds_a_namespace_and_leaves_the_rest_to_others() {
     }
     let said = sentence(&w, &views, bound);
     assert!(
-        said.contains("tasks wait: quota of namespace team: cpu 1500m of 1500m in use")
+        said.contains("tasks are waiting: quota of namespace team: cpu 1500m of 1500m in use")
             || said.contains("cpu 1.5 of 1.5 in use"),
         "{said}"
     );

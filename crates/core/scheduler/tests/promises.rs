@@ -1,4 +1,5 @@
-//! What placement promises: nobody waits beside room, who lacks it has a claim to one node, and failures teach.
+//! Tests scheduling guarantees: no idle capacity while work fits, reservations for starved jobs, and avoidance of
+//! failing nodes.
 
 use crate::common;
 use crate::rounds;
@@ -366,7 +367,7 @@ fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
     let (wide, small) = (w.submit(3, of(1, 2_000)), w.submit(4, of(1, 500)));
     round(&mut w, &v);
     assert!(
-        why(&w, small).contains("kept for job cpu2000"),
+        why(&w, small).contains("reserved for job cpu2000"),
         "{}",
         why(&w, small)
     );
@@ -445,11 +446,15 @@ fn explain_names_a_claim_to_both_sides() {
     round(&mut w, &v);
     let why = |id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
     assert!(
-        why(younger).contains("keeps its room for job whole"),
+        why(younger).contains("is reserved for job whole"),
         "{}",
         why(younger)
     );
-    assert!(why(whole).contains("kept for this job"), "{}", why(whole));
+    assert!(
+        why(whole).contains("reserved for this job"),
+        "{}",
+        why(whole)
+    );
 }
 
 proptest! {

@@ -1,4 +1,4 @@
-//! What any kind of work gets from outside its sandbox: network, secrets, volumes and devices.
+//! External resources of a job or sandbox: network, secrets, volumes and devices.
 
 use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
@@ -83,7 +83,7 @@ impl SecretUse {
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b));
         // Not quoted: it may be NAME=VALUE.
-        is_sound.then_some(()).ok_or_else(|| "a secret's name has up to 128 letters, digits, _, - and ., and begins with a letter".to_owned())
+        is_sound.then_some(()).ok_or_else(|| "a secret name must start with a letter and contain at most 128 letters, digits, _, - and .".to_owned())
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a task of a sweep is: a runner with a point, or the aggregate.
+//! Expands a sweep task into a beam (one trial: a runner and a point) or the aggregate.
 
 use prism_types::JobId;
 

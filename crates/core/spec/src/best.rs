@@ -1,4 +1,4 @@
-//! `{search.best.lr}`: the best of a sweep in the commands and variables of a job that runs after it.
+//! Substitutes a sweep's best values, such as `{search.best.lr}`, into a dependent job's commands and environment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,7 @@ impl BestRef {
             .and_then(|sweep| Some((sweep, sweep.objective.as_ref()?)));
         let (sweep, objective) = sweep.ok_or_else(|| {
             format!(
-                "{self}: {} is no sweep with an objective, so it has no best",
+                "{self}: {} is not a sweep with an objective, so it has no best beam",
                 self.sweep
             )
         })?;
@@ -98,7 +98,7 @@ impl BestRef {
         });
         found.ok_or_else(|| {
             format!(
-                "{self} has no value: beam {}, the best, has it neither in its point nor in its result, which is the last object that it printed",
+                "{self} has no value: the best beam ({}) has no such parameter, and its result (the last object it printed) has no such field",
                 best.index
             )
         })

@@ -1,4 +1,4 @@
-//! The contents of files, found by path, kept by digest, and what they say about how scripts run. Used by `draft`.
+//! Looks up file contents by path, stores them by digest and derives the command for a script.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl Store {
             self.total += size;
             if self.total > limits::CONTENTS_MAX {
                 return Err(file.at.error(format!(
-                    "with {} the files are larger than {} MiB: show large data with `volumes`, or put it into the image",
+                    "adding {} makes the files larger than {} MiB: mount large data with `volumes`, or put it in the image",
                     quoted(&file.path),
                     limits::CONTENTS_MAX >> 20
                 )));
@@ -150,7 +150,7 @@ impl Store {
                 Ok(vec![format!("./{path}")])
             }
             Err(()) => Err(script.at.error(format!(
-                "how to run {} is not known: expected a name that ends with .py or .sh, a first line with #!, or a command",
+                "cannot determine how to run {}: expected a .py or .sh extension, a #! line, or a command",
                 quoted(&path)
             ))),
         }
@@ -203,7 +203,7 @@ pub(crate) fn map_lines(
             return fail(i + 1, format!("longer than {} KiB", limits::LINE_MAX >> 10));
         }
         if line.contains('\0') {
-            return fail(i + 1, "a NUL byte".to_owned());
+            return fail(i + 1, "contains a NUL byte".to_owned());
         }
         lines.push(line);
     }

@@ -1,4 +1,4 @@
-//! A value being read together with the way to it, so that every refusal names file, line and field. Used by `decode`.
+//! Reads document values while tracking their path, so that every error names the file, line and field.
 
 use std::borrow::Cow;
 use std::fmt::{self, Display};
@@ -130,7 +130,7 @@ impl<'p> Cursor<'p> {
                 format!("the number {}", text.chars().take(40).collect::<String>())
             }
             Value::Text(text) => format!("the text {}", quoted(text)),
-            Value::Long(_) => "a long text".to_owned(),
+            Value::Long(_) => "a long string".to_owned(),
             Value::List(_) | Value::Rows(_) => "a list".to_owned(),
             Value::Table(_) => "a table".to_owned(),
         }
@@ -239,7 +239,7 @@ impl<'p> Cursor<'p> {
     fn too_long(&self, bytes: usize, most: usize) -> SpecError {
         // Where any length goes, a long text is read with `long_text`.
         let most = most.min(limits::PATH_MAX.max(limits::ARG_MAX));
-        self.error(format!("{bytes} bytes long; at most {most}"))
+        self.error(format!("{bytes} bytes long; the limit is {most}"))
     }
 
     /// The text, if this is one, however long.
@@ -261,7 +261,7 @@ impl<'p> Cursor<'p> {
     }
 
     fn too_many(&self, entries: usize, most: usize) -> SpecError {
-        self.error(format!("{entries} entries; at most {most}"))
+        self.error(format!("{entries} entries; the limit is {most}"))
     }
 
     /// Gives each value of a list of 1 to `most` to `take`; long lists are read on the way.
@@ -314,7 +314,7 @@ impl<'p> Cursor<'p> {
             return Err(self.too_long(text.len(), most));
         }
         if text.contains('\0') {
-            return Err(self.error("a NUL byte: expected text"));
+            return Err(self.error("expected text, found a NUL byte"));
         }
         Ok(text)
     }

@@ -1,4 +1,4 @@
-//! From a located tree to drafts of specs: every field checked, every default filled in, nothing read from outside.
+//! Decodes a document tree into a draft spec, validating fields and applying defaults. Does no I/O.
 
 mod attachments;
 mod common;
@@ -30,12 +30,12 @@ const NOUNS: [&str; 3] = ["job", "sweep", "sandbox"];
 
 /// Reads a whole document, whose top-level field says what it is.
 pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
-    let entries = top.entries("a table with job:, sweep: or sandbox: at its top")?;
+    let entries = top.entries("a table with a top-level job:, sweep: or sandbox: key")?;
     let has = |key: &str| entries.iter().any(|e| e.key == key);
     for later in ["workload", "agent"] {
         if has(later) {
             return Err(top.error(format!(
-                "{later}: is not supported in this version; supported are job:, sweep: and sandbox:"
+                "{later}: is not supported in this version; use job:, sweep: or sandbox:"
             )));
         }
     }
@@ -48,14 +48,14 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
                 .iter()
                 .find_map(|e| nearest(&e.key, NOUNS).map(|near| (&e.key, near)));
             let hint = match near {
-                Some((key, near)) => format!("; did {} mean {near:?}?", quoted(key)),
+                Some((key, near)) => format!("; should {} be {near:?}?", quoted(key)),
                 None => String::new(),
             };
             Err(top.error(format!(
-                "expected job:, sweep: or sandbox: at the top, with its name{hint}"
+                "expected job:, sweep: or sandbox: at the top level, followed by a name{hint}"
             )))
         }
-        _ => Err(top.error("expected only one of job:, sweep: and sandbox: at the top")),
+        _ => Err(top.error("expected only one of job:, sweep: and sandbox: at the top level")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reading a file that people write, in YAML, JSON or TOML. The caller reads the bytes; this only looks at them.
+//! Parses a YAML, JSON or TOML spec from bytes supplied by the caller.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,10 @@ pub enum Document {
 pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     if bytes.len() > limits::DOCUMENT_MAX {
         let most = limits::DOCUMENT_MAX >> 20;
-        let message = format!("{} bytes; a spec file has at most {most} MiB", bytes.len());
+        let message = format!(
+            "{} bytes; a spec file can be at most {most} MiB",
+            bytes.len()
+        );
         return Err(SpecError::new(
             name,
             Place::default(),
@@ -92,7 +95,7 @@ impl Document {
                 "spec",
                 Place::default(),
                 "sandbox".to_owned(),
-                "expected a job or sweep; a sandbox is created, not run",
+                "expected a job or sweep; create a sandbox with `prismctl sandbox create`",
             )),
         }
     }

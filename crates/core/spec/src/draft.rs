@@ -1,4 +1,4 @@
-//! A spec whose files have not been read yet, and how it becomes a [`Submission`] once they have.
+//! Turns a validated spec into a [`Submission`] once the caller has read its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -276,7 +276,7 @@ fn check_placeholders(command: &[String], work: &SweepWork, at: &Spot) -> Result
         placeholder::check(arg, &names).map_err(|m| at.error(m))?;
         if let Some(name) = placeholder::names(arg).find(|name| optional.contains(name)) {
             return Err(at.error(format!(
-                "the command has {{{name}}}, which some points lack: give it a value for those (`else` beside `when`; for a list, in `space`), or pass what each has with {{args}}"
+                "the command uses {{{name}}}, which some points do not set: give it a default (`else` next to `when`, or in `space` for a list), or use {{args}} to pass each point's parameters"
             )));
         }
     }
@@ -302,7 +302,7 @@ fn fits(
     let most = limits::ARGS_BYTES_MAX;
     match bytes > most {
         true => Err(at.error(format!(
-            "the command has {bytes} bytes of arguments with its longest values put in; at most {most}"
+            "the command has {bytes} bytes of arguments after substituting the longest values; the limit is {most}"
         ))),
         false => Ok(()),
     }
@@ -318,7 +318,7 @@ fn own_names(
     let mut all = shared.iter().chain(own);
     if all.any(|f| f.path == taken || f.path.starts_with(&format!("{taken}/"))) {
         return Err(at.error(format!(
-            "{taken} is written by prism itself: rename that file"
+            "{taken} is reserved for a file that Prism writes: rename your file"
         )));
     }
     no_overlaps(shared, own, at)

@@ -1,4 +1,4 @@
-//! The one error of this crate: where in which text, which field, and what was expected there.
+//! The crate's error type: source position, field and expected value.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a task is: program, environment and files, from the spec and the task's index alone.
+//! Derives a task's program, environment and files from only the spec and the task index.
 
 use prism_types::{Env, GRACE, GRACE_VARIABLE, JobId, MilliCpu, fence_of, grace_text};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The forms of a job's spec. It gains fields at its end; each form has one more of them than the one before.
+//! Versions of the encoded job spec. Each version appends one field.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Which jobs of a group another is to run after. A server and a run without one both ask here.
+//! Resolves a dependency on a group to its jobs, for both servers and local runs.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A job as the core keeps it: checked, complete, with every default filled in.
+//! The validated job spec, with all defaults applied.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
-//! What can be run: the specs of jobs, sweeps and sandboxes, how their files are read and checked, and what each task of them is.
-//!
-//! Pure: it is given texts and contents, and never opens a file itself. Callers: the CLI (files people write), the gateway
-//! (request bodies), the core and the worker (checked specs only).
+//! Parses and validates job, sweep and sandbox specs, and expands them into tasks. The crate does no I/O: the CLI
+//! passes in spec files, and the gateway passes in request bodies.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Every limit on what people send, with its name. The messages of errors quote them.
+//! Limits on user input, which error messages quote.
 
 use prism_types::{MilliCpu, Millis};
 

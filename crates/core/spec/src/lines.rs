@@ -1,4 +1,4 @@
-//! The lines of a map job: many short texts in one piece of memory, written and read as a list of texts.
+//! Stores a map job's input lines in one buffer, serialized as a list of strings.
 
 use std::fmt;
 
@@ -84,7 +84,7 @@ impl<'de> Deserialize<'de> for Lines {
             type Value = Lines;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a list of texts")
+                f.write_str("a list of strings")
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Lines, A::Error> {

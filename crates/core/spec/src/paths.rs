@@ -1,4 +1,4 @@
-//! Paths of files sent along: relative, beneath the working directory, one spelling each.
+//! Normalises paths of uploaded files, which must be relative and inside the working directory.
 
 use crate::error::quoted;
 use crate::limits::PATH_MAX;
@@ -9,7 +9,7 @@ use crate::limits::PATH_MAX;
 pub(crate) fn clean(path: &str) -> Result<String, String> {
     let bad = |why: &str| {
         Err(format!(
-            "{} {why}: expected a relative path of a file, such as data/train.csv",
+            "{} {why}: expected a relative path to a file, such as data/train.csv",
             quoted(path)
         ))
     };
@@ -32,13 +32,13 @@ pub(crate) fn clean(path: &str) -> Result<String, String> {
     for part in path.split('/') {
         match part {
             "" | "." => {}
-            ".." => return bad("leaves its directory"),
+            ".." => return bad("points outside its directory"),
             long if long.len() > 255 => return bad("is too long"),
             part => parts.push(part),
         }
     }
     if parts.is_empty() && !path.is_empty() {
-        return bad("is the spec's own folder, of which the files and folders are named each");
+        return bad("is the spec's own directory (list its files and subdirectories individually)");
     }
     if parts.is_empty() || path.ends_with("/.") {
         return bad("names a directory");

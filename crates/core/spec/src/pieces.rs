@@ -1,4 +1,4 @@
-//! Contents travel in batches of pieces: many small files at once, a large one in parts, and from where an earlier attempt ended.
+//! Batches of content chunks for uploads. They combine small files, split large ones and allow resuming.
 
 use serde::{Deserialize, Serialize};
 

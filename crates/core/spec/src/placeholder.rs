@@ -1,4 +1,4 @@
-//! `{name}` in commands. `{{name}}` stands for `{name}`, `${name}` is the shell's; all other braces stay as they are.
+//! Substitutes `{name}` in commands. `{{name}}` gives a literal `{name}`; `${name}` and other braces are unchanged.
 
 use prism_types::nearest;
 
@@ -126,7 +126,7 @@ pub(crate) fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
             None => format!("expected one of {}", known().collect::<Vec<_>>().join(", ")),
         };
         return Err(format!(
-            "the command has {{{name}}}, which is no parameter; {hint} (write {{{{{name}}}}} for the text itself)"
+            "the command uses {{{name}}}, which is not a parameter; {hint} (write {{{{{name}}}}} for literal braces)"
         ));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The points of a search space. Point `i` of a sweep is the same for ever: results are recorded by its index.
+//! Enumerates the points of a search space. Point `i` must never change, because results are stored by index.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! Folders that go to a job's tasks by content, and the files that come back.
+//! Content-addressed project directories and output files of a job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -123,8 +123,8 @@ impl Manifest {
     /// # Errors
     /// What is wrong with it.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let manifest: Self =
-            serde_json::from_slice(bytes).map_err(|e| format!("it is no list of files: {e}"))?;
+        let manifest: Self = serde_json::from_slice(bytes)
+            .map_err(|e| format!("it is not a valid file manifest: {e}"))?;
         if manifest.entries.len() > limits::TREE_FILES_MAX {
             return Err(format!("it has more than {} files", limits::TREE_FILES_MAX));
         }
@@ -132,20 +132,20 @@ impl Manifest {
         for entry in &manifest.entries {
             let path = entry.path.as_str();
             let why = if !is_beneath(path) || path.len() > limits::PATH_MAX {
-                "is no path beneath its folder"
+                "is not a path inside its directory"
             } else if path <= last {
-                "is there twice, or out of order"
+                "is duplicated or out of order"
             } else if path
                 .match_indices('/')
                 .any(|(at, _)| leaves.contains(&path[..at]))
             {
-                "lies beneath a file or link"
+                "has a file or symlink as a parent"
             } else if entry
                 .sha256
                 .as_ref()
                 .is_some_and(|sha| !is_digest(sha) || entry.link.is_some())
             {
-                "has no proper digest"
+                "has an invalid digest"
             } else {
                 leaves.extend((entry.sha256.is_some() || entry.link.is_some()).then_some(path));
                 last = path;

@@ -1,8 +1,6 @@
-//! The random numbers of searches. Ours, so that a seed gives the same points on every machine and in every version.
-//!
-//! SplitMix64 (G. Steele, D. Lea, C. Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014) seeds
-//! xoshiro256** (D. Blackman, S. Vigna, "Scrambled Linear Pseudorandom Number Generators", TOMS 2021). `ln` and `exp` are
-//! ours too: those of the system differ in their last digits between libraries.
+//! Random numbers, `ln` and `exp`, implemented here so that a seed gives the same points on every platform and version.
+//! SplitMix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014) seeds xoshiro256**
+//! (Blackman, Vigna, "Scrambled Linear Pseudorandom Number Generators", TOMS 2021).
 
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 

@@ -1,4 +1,4 @@
-//! Other limits for a job that is over: they change nothing of what its completed tasks gave.
+//! Changes the limits of a finished job without affecting its completed results.
 
 use prism_types::{Bytes, Labels, MilliCpu, Millis};
 
@@ -35,7 +35,9 @@ impl JobSpec {
     /// What is wrong with them.
     pub fn with_limits(&self, new: NewLimits) -> Result<Self, String> {
         if self.sweep().is_some() {
-            return Err("a sweep gets other limits from its file: prismctl run FILE".to_owned());
+            return Err(
+                "to change a sweep's limits, edit its file and run: prismctl run FILE".to_owned(),
+            );
         }
         if new
             .cpu
@@ -66,7 +68,8 @@ impl JobSpec {
         };
         if !new.labels.iter().all(fits) {
             return Err(
-                "label: expected one that the job has, and a value of up to 64 bytes".to_owned(),
+                "label: expected an existing label of the job, with a value of up to 64 bytes"
+                    .to_owned(),
             );
         }
         let mut next = self.clone();

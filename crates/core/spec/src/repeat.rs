@@ -1,4 +1,4 @@
-//! `repeat`: each point runs with several seeds, and is judged by their mean.
+//! `repeat`: runs each point with several seeds and ranks it by the mean.
 
 use crate::SweepWork;
 use crate::values::Values;

@@ -1,5 +1,5 @@
-//! The results of a sweep as JSON and as rows of CSV. Points and results stay the text that they are, so that no number is changed: `3.10` is a
-//! version, and a seed may have 128 bits. Pure rendering; the gateway and the control plane bring the rows.
+//! Renders sweep results as JSON and CSV. Numbers keep their original text: `3.10` may be a version, and a seed may
+//! have 128 bits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl std::fmt::Display for TooWide {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "the results have more than {COLUMNS_MAX} different fields, which is no table any more; as JSON they are there"
+            "the results have more than {COLUMNS_MAX} different fields, too many for a table; request JSON instead"
         )
     }
 }

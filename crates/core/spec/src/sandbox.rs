@@ -1,4 +1,4 @@
-//! A sandbox as the core keeps it.
+//! The validated sandbox spec.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How a script is run, and the text of one that was written on Windows.
+//! Selects a script's interpreter and handles scripts written on Windows.
 
 use crate::paths;
 

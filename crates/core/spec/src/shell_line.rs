@@ -1,6 +1,6 @@
-//! Values in a line for the shell. A value is data: whatever it holds, the shell finds it as it is. Between quotes it stands for
-//! itself, and in a here-document too; outside of them for its words, as `xargs` reads a line: parted by blanks, with quotes around
-//! those that hold some. A line that is nothing but a placeholder is the value itself, which is a command then.
+//! Substitutes values into shell command lines as data, never as syntax. A value is literal inside quotes and
+//! here-documents, and is split into words as by `xargs` elsewhere. The exception is a line that is only a placeholder:
+//! its value is the command.
 
 mod document;
 mod inner;

@@ -1,5 +1,5 @@
-//! Standard input for the tasks of a job: a file that is sent along, and a small program that starts the command with it. So every
-//! server and worker can do it, also earlier ones.
+//! Provides standard input to tasks with an uploaded file and a wrapper script, which also works on older servers and
+//! workers.
 
 use std::sync::Arc;
 
@@ -61,7 +61,7 @@ impl Submission {
 
     fn reading(mut self, input: &str, is_pipe: bool) -> Result<Self, String> {
         let (Work::Array { command, .. } | Work::Map { command, .. }) = &mut self.spec.work else {
-            return Err("goes to one command or script".to_owned());
+            return Err("can only be passed to a single command or script".to_owned());
         };
         // Values are put into a line for a shell by what the program is called, so that this one is called the same.
         let shell = shell_line::line_in(command).map(|_| command.remove(0));
@@ -106,7 +106,7 @@ impl Submission {
 /// What is said of input that is too large to be sent along, after "standard input".
 fn too_large() -> String {
     let most = limits::CONTENTS_MAX >> 20;
-    format!("is too large: with the files that are sent along it may have {most} MiB")
+    format!("is too large: the limit is {most} MiB, including uploaded files")
 }
 
 #[cfg(test)]

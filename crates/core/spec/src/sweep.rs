@@ -1,4 +1,4 @@
-//! A sweep: a search space, runners, an objective, early stopping and an aggregate.
+//! The sweep spec: search space, runners, objective, early stopping and aggregate.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! A document as values with their places, whatever it was written in. Bounded in size and depth; made by the three
-//! readers beneath, read by `cursor`.
+//! A format-independent document tree with source positions, limited in size and depth.
 
 mod json;
 mod toml;
@@ -118,7 +117,7 @@ impl Budget {
         self.kept += values;
         match self.kept > limits::KEPT_VALUES_MAX {
             true => Err(format!(
-                "more than {} values beside those of long lists",
+                "more than {} values, not counting long lists",
                 limits::KEPT_VALUES_MAX
             )),
             false => Ok(()),
@@ -148,7 +147,7 @@ pub(crate) fn text_of<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, SpecEr
         }
     };
     if let Some(at) = text.find('\0') {
-        return fail(text, at, "a NUL byte: expected text");
+        return fail(text, at, "expected text, found a NUL byte");
     }
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }

@@ -1,4 +1,5 @@
-//! Points and results as the JSON text that they are, so that no number is changed: `3.10` is a version, and a seed may have 128 bits.
+//! Keeps points and results as raw JSON so that numbers are unchanged: `3.10` may be a version, and a seed may have 128
+//! bits.
 
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};

@@ -1,4 +1,4 @@
-//! The form of specs in requests: the schema of the files people write, as JSON, with every file's content in it.
+//! Specs in API requests: the spec file schema as JSON, with file contents inline.
 
 mod search;
 
@@ -56,7 +56,7 @@ fn with_body<T>(
     const NAME: &str = "request";
     if body.len() > limits::BODY_MAX {
         let most = limits::BODY_MAX >> 20;
-        let message = format!("{} bytes; a request has at most {most} MiB", body.len());
+        let message = format!("{} bytes; a request can be at most {most} MiB", body.len());
         return Err(SpecError::new(
             NAME,
             Place::default(),

@@ -1,4 +1,4 @@
-//! Large requests: what is small when written does not become large in memory, and what is allowed still works.
+//! Tests that small requests cannot expand in memory and that large valid requests work.
 
 use prism_spec::{WireKind, Work, parse_wire};
 
@@ -63,7 +63,7 @@ fn a_wrong_value_far_into_a_long_list_is_found_with_its_place() {
 fn long_lists_where_none_belong_are_refused_by_their_length() {
     let ones = vec!["1"; 20_000].join(",");
     for (field, word) in [
-        ("command", "20000 entries; at most 1024"),
+        ("command", "20000 entries; the limit is 1024"),
         ("after", "20000 entries"),
         ("files", "20000 entries"),
         ("env", "a list"),
@@ -144,5 +144,8 @@ fn long_texts_with_escapes_are_contents_and_nothing_else() {
         assert!(message.contains(field), "{field}: {message}");
     }
     let message = refusal(&format!(r#"{{"job": "a", "command": ["{text}"]}}"#));
-    assert!(message.contains("700000 bytes long; at most"), "{message}");
+    assert!(
+        message.contains("700000 bytes long; the limit is"),
+        "{message}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Whatever bytes come, nothing panics, and what is accepted can be expanded.
+//! Property tests: no input causes a panic, and every accepted spec can be expanded.
 
 use std::collections::BTreeMap;
 

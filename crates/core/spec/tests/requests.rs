@@ -1,4 +1,4 @@
-//! Bodies of requests: the same schema as JSON, with the contents in it.
+//! Tests JSON request bodies with inline file contents.
 
 use prism_spec::WireKind::{Job, Sweep};
 use prism_spec::{
@@ -50,7 +50,7 @@ const WRONG: &[(WireKind, &str, &[&str])] = &[
     (
         Job,
         r#"{"job": "a", "command": ["x"], "files": [{"path": "../a", "content": ""}]}"#,
-        &["files[0].path", "leaves its directory"],
+        &["files[0].path", "outside its directory"],
     ),
     (
         Job,
@@ -168,7 +168,7 @@ fn a_million_lines_fit_a_request() {
     );
     let message = refusal(WireKind::Job, &body);
     assert!(
-        message.contains("map.lines: 1000001 entries; at most 1000000"),
+        message.contains("map.lines: 1000001 entries; the limit is 1000000"),
         "{message}"
     );
 }

@@ -1,4 +1,4 @@
-//! Values in lines for the shell, run by a real one.
+//! Tests value substitution against a real shell.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Points, tasks and results of sweeps and jobs, as the worker and the gateway use them.
+//! Tests the points, tasks and results of sweeps and jobs.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
-//! The only thing that changes the state: replaces records and keeps the indexes in step.
-//!
-//! Costs what the change costs, not what the state does. Called by the control loop with what `decide` returned, and by `load`.
+//! Applies changes to records and indexes. This is the only code that mutates the state, and its cost depends only on
+//! the size of the change.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;

@@ -1,4 +1,4 @@
-//! What a name meant earlier: names of jobs and sandboxes are used again.
+//! Resolves a job or sandbox name as of an earlier time, since names are reused.
 
 use prism_types::{Id, TimeMs};
 

@@ -1,7 +1,5 @@
-//! Audit: who changed what, from where, as events that are chained, so that one that was altered or taken out is found.
-//!
-//! Each audit event carries the SHA-256 of the stored bytes of the one before; the last one's is in `meta`. It is made in the
-//! same commit as the change. Never holds a secret: operations, ids and names only.
+//! The tamper-evident audit log. Each event is committed with its change and holds the SHA-256 of the previous stored
+//! audit event; `meta` holds the latest hash. Events contain operations, ids and names, never secrets.
 
 use std::sync::Arc;
 
@@ -144,7 +142,7 @@ impl AuditCheck {
         if self.is_chained && audit.prev != self.found.head {
             self.broken(
                 event.seq,
-                "it does not follow from the audit event before it: one of them was altered",
+                "its hash does not match the previous audit event: one of them was altered",
             );
         }
         self.is_chained = true;
@@ -163,7 +161,7 @@ impl AuditCheck {
             self.broken(self.next, "events at the end are missing");
         }
         if self.checksum != 0 {
-            let why = "an audit event before it was altered or taken out";
+            let why = "an earlier audit event was altered or deleted";
             self.broken(self.meta.events_first, why);
         }
         if self.found.head != self.meta.audit_head {

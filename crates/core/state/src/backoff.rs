@@ -1,6 +1,5 @@
-//! How long a failed task waits: exponential, capped, and spread by a jitter drawn from the job's seed.
-//!
-//! The same seed, task and attempt give the same wait for ever, so that a replay decides the same.
+//! Capped exponential retry backoff. Jitter depends only on the job's seed, the task and the attempt, so replays are
+//! deterministic.
 
 use prism_spec::Backoff;
 use prism_types::Millis;

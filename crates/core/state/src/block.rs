@@ -1,7 +1,5 @@
-//! 512 tasks together: the unit in which tasks are stored.
-//!
-//! An absent block is 512 untouched tasks. A block whose tasks are all over keeps runs of equal cells instead of one cell
-//! each, so that a finished job of a million tasks costs kilobytes. `decide` replaces whole blocks, `apply` compares them.
+//! Stores tasks in blocks of 512, which are replaced whole. A missing block means untouched tasks. Finished blocks are
+//! run-length encoded, so a finished job with a million tasks takes kilobytes.
 
 use std::sync::Arc;
 

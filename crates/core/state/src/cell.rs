@@ -1,7 +1,4 @@
-//! One task in 16 bytes.
-//!
-//! A cell says where a task stands and what it has used up; it never holds a payload. Blocks hold cells, `decide` makes
-//! new ones, views read them.
+//! A task's state and attempt counters in 16 bytes, without any payload.
 
 use prism_types::{NodeNo, Reason, TaskState, TimeMs};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,5 @@
-//! What a decision consists of: changes to commit, actions to carry out afterwards, and the answer.
-//!
-//! A change replaces one record whole, so applying and encoding it needs nothing else. Actions are volatile: what they ask
-//! for follows from the state too (`State::desired_for`), so losing them in a crash loses nothing.
+//! The result of a decision: changes to commit, follow-up actions and a reply. Each change replaces a whole record.
+//! Actions are not stored, because `State::desired_for` can derive them again after a crash.
 
 use std::sync::Arc;
 

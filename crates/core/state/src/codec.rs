@@ -1,11 +1,6 @@
-//! Changes to bytes and back: one version byte, then the record in postcard.
-//!
-//! A record gains fields at its end, with defaults; the version says how many of them there are, and what an earlier one wrote is read
-//! without them ([`prism_types::without_last`]). A job's spec is written in the earliest form that says all of it, so that a server that was
-//! not upgraded yet reads what does not need more.
-//!
-//! Called by the control loop for each batch, by `load` at an election, and by readers of results, events and blobs. Damaged
-//! bytes are an error that names the key, never a panic.
+//! Encodes records as a version byte followed by postcard. New fields are appended and take their defaults in older
+//! records ([`prism_types::without_last`]). Job specs use the oldest version that can represent them, so older servers
+//! can read them. Corrupt data returns an error naming the key and never panics.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -193,7 +188,10 @@ fn read_with<T>(
     let record = record(&mut from).map_err(|e| corrupt(key, e))?;
     match from.finalize() {
         Ok([]) => Ok(record),
-        Ok(rest) => Err(corrupt(key, format!("{} bytes too many", rest.len()))),
+        Ok(rest) => Err(corrupt(
+            key,
+            format!("{} unexpected trailing bytes", rest.len()),
+        )),
         Err(e) => Err(corrupt(key, e)),
     }
 }
@@ -201,7 +199,7 @@ fn read_with<T>(
 fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Corrupt> {
     match value.split_first() {
         Some((&VERSION, body)) => Ok(body),
-        Some((other, _)) => Err(corrupt(key, format!("version {other} is not known here"))),
+        Some((other, _)) => Err(corrupt(key, format!("unsupported record version {other}"))),
         None => Err(corrupt(key, "it is empty")),
     }
 }

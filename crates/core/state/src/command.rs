@@ -1,7 +1,5 @@
-//! What can be asked of the state machine.
-//!
-//! Commands are data; ids, seeds and times are minted by whoever proposes them. The control loop is the only caller of
-//! `decide`; the gateway, the scheduler and worker sessions make commands.
+//! Commands for the state machine. The proposer supplies ids, seeds and times, and only the control loop passes
+//! commands to `decide`.
 
 use core::net::IpAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Whether a node can run a thing at all, room left aside. The scheduler filters by it and `decide` checks it again.
+//! Checks whether a node can run a job or sandbox, ignoring free capacity. Used by both the scheduler and `decide`.
 
 use std::collections::BTreeSet;
 
@@ -18,13 +18,13 @@ pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
         && piece.parse().is_ok_and(|piece| spec.resources.gpu > piece)
     {
         return Some(format!(
-            "has {piece} gpu free in one piece: sandboxes hold shares, or another `prismctl run` or prismd of its account has them"
+            "has at most {piece} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
         ));
     }
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
 }
 
-const NO_FOLDERS: &str = "does not allow tasks to see its folders (`volumes`); it does when it is started with --allow-plain, and offers one by name with --volume NAME=DIR";
+const NO_FOLDERS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
 /// Which of these volumes and devices `node` does not give, for people.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<String> {
@@ -41,12 +41,12 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
         ) {
             None if volume.managed.is_some() => {
                 return Some(format!(
-                    "lacks the managed volume {name} (prismctl volume ls names its node; if none, submit anew)"
+                    "lacks the managed volume {name} (prismctl volume ls shows its node; if there is none, resubmit)"
                 ));
             }
             None => {
                 return Some(format!(
-                    "lacks the volume {name} (`volumes`: prismctl volume ls lists them, prismd --volume {name}=DIR offers one, prismctl volume create makes one)"
+                    "lacks the volume {name} (`volumes`: list them with prismctl volume ls; add one with prismd --volume {name}=DIR or prismctl volume create)"
                 ));
             }
             Some(way) if way == "ro" && volume.read_only == Some(false) => {
@@ -62,7 +62,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
         .iter()
         .find(|name| !node.labels.contains_key(&offer::device(name)))?;
     Some(format!(
-        "lacks the device {name} (`devices`: prismd --device {name}=/dev/FILE offers one)"
+        "lacks the device {name} (`devices`: add it with prismd --device {name}=/dev/FILE)"
     ))
 }
 
@@ -70,12 +70,11 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
 pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> Option<String> {
     match isolation {
         IsolationSpec::None if !node.allow_plain => {
-            return Some("does not allow plain processes (prismd --allow-plain)".to_owned());
+            return Some("does not allow unsandboxed processes (prismd --allow-plain)".to_owned());
         }
         IsolationSpec::Sandbox if !node.facts.isolation => {
             return Some(
-                "can make no sandbox (`prismctl doctor` there says why; if it is a container: docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; \
-                 with --allow-plain it runs job files that say `isolation: none`)"
+                "can make no sandbox (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)"
                     .to_owned(),
             );
         }
@@ -87,7 +86,7 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         {
             Some(match name.contains('/') {
                 true => format!(
-                    "lacks the image {name} (no registry gave it at the submission: load it, or submit anew)"
+                    "lacks the image {name} (it could not be pulled at submission: load it, or resubmit)"
                 ),
                 false => format!("lacks the image {name}"),
             })

@@ -1,5 +1,5 @@
-//! Which events are kept. All share one sequence, whose newest are there without a gap. An older one stays for as long as its own ring has
-//! room: each namespace has one for each class, so nobody's work pushes out what another did, or who was given a right.
+//! Event retention. The newest events are kept without gaps. Older ones are kept in a ring per namespace and event
+//! class, so busy jobs cannot evict another namespace's events or records of access changes.
 
 use std::collections::{BTreeMap, VecDeque, vec_deque};
 

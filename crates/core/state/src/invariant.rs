@@ -1,4 +1,4 @@
-//! What must hold in every state; for tests and simulation.
+//! State invariants, checked by tests and the simulation.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,10 @@ impl State {
             self.check_job(job)?;
             for no in job.lanes.keys() {
                 let Some(id) = self.node_id(*no) else {
-                    return Err(format!("{}: lanes on an unknown node", job.id()));
+                    return Err(format!(
+                        "{}: concurrency slots on an unknown node",
+                        job.id()
+                    ));
                 };
                 let sum = granted.entry(id).or_default();
                 *sum = sum.plus(&job.granted_on(*no), 1);
@@ -103,25 +106,25 @@ impl State {
         }
         let over = counts.finished() == job.record.tasks;
         if job.record.state.is_final() != over {
-            return fail("it is over exactly when all its tasks are: does not hold");
+            return fail("the job and its tasks disagree on whether it has finished");
         }
         let completed = counts.of(TaskState::Completed) == job.record.tasks;
         // A sweep that was told to finish has beams that were not begun.
         let finished = job.finish() != Finish::No && !completed;
         if (job.record.state == JobState::Completed) != completed && !finished {
-            return fail("it completed exactly when all its tasks did: does not hold");
+            return fail("the job and its tasks disagree on whether it completed");
         }
         if over != job.record.finished.is_some() {
-            return fail("it has an end exactly when it is over: does not hold");
+            return fail("its finish time does not match its state");
         }
         if job.lanes.values().sum::<u32>() != job.lanes_total
             || job.lanes_total > job.spec.concurrency.unwrap_or(u32::MAX)
         {
-            return fail("its lanes do not add up or exceed its concurrency");
+            return fail("its slots do not add up or exceed its concurrency");
         }
         for (no, lanes) in &job.lanes {
             if *lanes > job.placed_on(*no) {
-                return fail("it has more lanes on a node than tasks");
+                return fail("it has more slots on a node than tasks");
             }
         }
         let queued = self
@@ -129,7 +132,7 @@ impl State {
             .queue
             .contains(&(std::cmp::Reverse(job.spec.priority), id));
         if queued != job.wants_room() {
-            return fail("it is in the queue exactly when it has work to place: does not hold");
+            return fail("the queue disagrees on whether it has work to schedule");
         }
         Ok(())
     }

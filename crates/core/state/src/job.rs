@@ -1,6 +1,5 @@
-//! A job in memory: its record and spec, its blocks, and the indexes that decisions need.
-//!
-//! The indexes follow from the blocks and are never stored. Only `apply` changes a job; views and `decide` read it.
+//! A job in memory: its record, spec, task blocks and indexes. Indexes are derived and never stored. Only `apply`
+//! changes a job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

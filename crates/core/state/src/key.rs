@@ -1,4 +1,4 @@
-//! The keys of the store, as text: `jobs/01J…`, `tasks/01J…/0000002a`. Fixed widths, so that order of keys is order of numbers.
+//! Store keys, such as `jobs/01J…` and `tasks/01J…/0000002a`. Numbers have a fixed width so that keys sort numerically.
 
 use prism_types::{Id, JobId, Name, NodeId, NodeNo, SandboxId, TokenId};
 

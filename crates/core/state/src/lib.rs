@@ -1,8 +1,6 @@
-//! The replicated state machine: commands come in, changes and actions come out.
-//!
-//! [`decide`] is a pure function of the state, a command and the time; [`State::apply`] is the only thing that changes the
-//! state; [`encode_batch`] and [`State::load`] turn changes into keys and values and back. Nothing here does I/O, reads a
-//! clock or draws a random number. The control loop (the single writer) calls `decide` and `apply`; everyone else reads views.
+//! The replicated state machine, with no I/O, clock or randomness. [`decide`] turns a command into changes and actions,
+//! and only [`State::apply`] mutates the state; the control loop is the single writer. [`encode_batch`] and
+//! [`State::load`] convert to and from stored keys and values.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,5 @@
-//! The state from the store, and back to canonical bytes.
-//!
-//! Called at an election and by tests. Keys under `results/`, `events/` and `blobs/` are skipped: their values stay in the store.
+//! Loads the state from the store after an election, and encodes it canonically. Values under `results/`, `events/` and
+//! `blobs/` stay in the store.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -95,7 +94,7 @@ impl State {
                 )
             })?;
             if spec.task_count() != record.tasks {
-                let why = "its spec has another number of tasks";
+                let why = "its task count does not match its spec";
                 return Err(corrupt(crate::key::job(id).as_bytes(), why));
             }
             state.apply(&[Change::JobAdded(record, spec)]);
@@ -122,7 +121,7 @@ impl State {
         };
         match change {
             Change::Block { number, block, .. } if block.len() != job.block_len(*number) => {
-                Err(corrupt(key, "it has another number of tasks than its job"))
+                Err(corrupt(key, "its task count does not match its job"))
             }
             Change::Sweep(..) | Change::Beam(..) if job.sweep.is_none() => {
                 Err(corrupt(key, "its job is not a sweep"))
@@ -253,7 +252,7 @@ impl Loaded {
             }
             "tasks" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
             "results" | "events" | "blobs" => {}
-            _ => return Err(corrupt(key, "this version knows no such key")),
+            _ => return Err(corrupt(key, "this version does not recognise the key")),
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: the tokens that nodes join with, the members, and who is kept out.
+//! Cluster membership records: join tokens, members and the deny list.
 
 use std::fmt;
 

@@ -1,7 +1,5 @@
-//! Namespaces: what belongs together, what of it may be used at once, and what is.
-//!
-//! Usage is counted by `apply` as lanes, sandboxes and jobs come and go, so that a decision looks at a few numbers, however many
-//! tasks there are.
+//! Namespaces, quotas and usage. `apply` updates usage incrementally, so a quota check does not depend on the number of
+//! tasks.
 
 use std::collections::BTreeMap;
 
@@ -148,17 +146,16 @@ impl Quota {
         !used.resources.fits(&self.resources()) || used.instances > instances
     }
 
-    /// Why so much could never be granted, such as `8 cpu, of 4 cpu in all`.
+    /// Why so much could never be granted, such as `8 cpu (quota: 4)`.
     pub fn never(&self, need: &Resources, instances: u32) -> Option<String> {
         if self.instances.is_some_and(|most| instances > most) {
-            return Some("a task, of none in all".to_owned());
+            return Some("1 instance (quota: 0)".to_owned());
         }
         let (n, all) = (need, self.resources());
         let short = [
-            (n.cpu > all.cpu).then(|| format!("{} cpu, of {} cpu in all", n.cpu, all.cpu)),
-            (n.memory > all.memory)
-                .then(|| format!("{} memory, of {} memory in all", n.memory, all.memory)),
-            (n.disk > all.disk).then(|| format!("{} disk, of {} disk in all", n.disk, all.disk)),
+            (n.cpu > all.cpu).then(|| format!("{} cpu (quota: {})", n.cpu, all.cpu)),
+            (n.memory > all.memory).then(|| format!("{} memory (quota: {})", n.memory, all.memory)),
+            (n.disk > all.disk).then(|| format!("{} disk (quota: {})", n.disk, all.disk)),
         ];
         let short: Vec<String> = short.into_iter().flatten().collect();
         (!short.is_empty()).then(|| short.join(" and "))
@@ -233,6 +230,6 @@ mod tests {
         assert!(quota.is_exceeded(&used));
         let large = need.plus(&need, 2);
         let never = quota.never(&large, 1);
-        assert_eq!(never.as_deref(), Some("6 cpu, of 4 cpu in all"));
+        assert_eq!(never.as_deref(), Some("6 cpu (quota: 4)"));
     }
 }

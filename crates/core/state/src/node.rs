@@ -1,4 +1,4 @@
-//! A node in memory: its record, and what is granted on it.
+//! A node in memory: its record and allocations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

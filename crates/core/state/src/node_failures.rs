@@ -1,5 +1,5 @@
-//! Jobs whose tasks failed on a node and then completed on another, since anything completed there. Like [`crate::Seen`] it helps to
-//! plan, is not stored, and begins anew with each leader.
+//! Tracks jobs whose tasks failed on a node but completed elsewhere, since that node's last success. This scheduling
+//! hint is not stored and resets with each leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

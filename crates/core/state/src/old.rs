@@ -1,4 +1,4 @@
-//! Records as earlier versions wrote them.
+//! Record formats written by earlier versions.
 
 use prism_types::{Scope, TimeMs, TokenId, without_last};
 use serde::de::{DeserializeOwned, Deserializer};

@@ -1,5 +1,5 @@
-//! Who made a job, sandbox, token or join token. Kept under keys of their own, which a server of an earlier version does not read: so it can
-//! still lead while a cluster is upgraded.
+//! Records who created each job, sandbox, token and join token. Older servers ignore these separate keys, so they can
+//! still lead during an upgrade.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The rules by which servers come, go and hand over. The state says who should be a server, the store's configuration who is; the leader
-//! makes them agree one step at a time. Used by the daemon and by the simulated year.
+//! Rules for adding and removing servers and transferring leadership. The leader reconciles the store's configuration
+//! with the state one step at a time. Shared by the daemon and the simulation.
 
 use crate::ServerRecord;
 

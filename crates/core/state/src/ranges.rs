@@ -1,7 +1,5 @@
-//! A set of task numbers kept as disjoint, non-touching ranges.
-//!
-//! The ready queue of a fresh job of a million tasks is one range. Every operation costs the logarithm of the number of
-//! ranges. Used by the indexes of a job; never stored.
+//! An in-memory set of task indexes, kept as disjoint, non-adjacent ranges. Operations are logarithmic in the number of
+//! ranges, and a new job's queue is a single range.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,7 +1,4 @@
-//! What is stored under each key, as data.
-//!
-//! Records hold no logic. `decide` makes new ones, `Change` carries them, `codec` turns them into bytes, views hand them out.
-//! A change of a record's fields needs a new version byte in `codec`.
+//! The stored record types. Changing a record's fields requires a new version byte in `codec`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The change of a cluster's root. While it is under way both roots are trusted everywhere, and whoever has a certificate of the new one
-//! shows the way to both: nothing depends on the order in which members come along. It ends when none is left behind.
+//! Root certificate rotation. Both roots are trusted and new certificates chain to both, so members can renew in any
+//! order. The rotation finishes when all members have renewed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What is left of a sandbox that does not run, and for how long. All of it follows from fields that every version of the record has.
+//! Determines what is kept of a stopped sandbox and for how long, using only fields that every record version has.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Secrets as the state has them: sealed, with a key that is not in it.
+//! Encrypted secrets. The encryption key is not part of the state.
 
 use prism_types::{Name, TimeMs};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! What a leader has seen of a job itself: where its tasks fail, how long they run, and since when it waits. It helps to plan, is not stored, and
-//! begins anew with each leader, so two states are equal whatever was seen.
+//! Per-job scheduling statistics: failures by node, task durations and waiting time. They are not stored, reset with
+//! each leader and are ignored when states are compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Finding things by what people write, for somebody who may see some namespaces only: what is in another one is not there,
-//! in the answer, in its hints and in its text.
+//! Resolves names and ids within the namespaces that a caller may see. Other namespaces never appear in results,
+//! suggestions or errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,7 +117,7 @@ impl State {
         spaces.truncate(NAMED_MAX);
         let spaces = spaces.join(", ");
         let why = format!(
-            "there is a job {text:?} in the namespaces {spaces}: say which with --namespace, or by its id"
+            "job {text:?} exists in the namespaces {spaces}: select one with --namespace, or use the job id"
         );
         Err(Rejection::new(Reason::Conflict, why))
     }
@@ -188,7 +188,7 @@ impl State {
             (Some((one, _)), Some((other, _))) => {
                 return Err(Rejection::new(
                     Reason::Conflict,
-                    format!("there is a sandbox {text:?} in the namespaces {one} and {other}: say which with --namespace, or by its id"),
+                    format!("sandbox {text:?} exists in the namespaces {one} and {other}: select one with --namespace, or use the sandbox id"),
                 ));
             }
             (None, _) => None,
@@ -196,18 +196,18 @@ impl State {
         .ok_or_else(|| match self.last_sandbox(text, sight) {
             Some(over) if over.is_kept() => {
                 let (state, why) = (over.state, &over.message);
-                let text = format!("no sandbox {text:?} lives; the last of that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
+                let text = format!("no sandbox {text:?} is active; the last one with that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
                 Rejection::new(Reason::NotFound, text)
             }
             Some(over) if over.is_deleted() => {
                 let id = over.id;
                 let at = over.finished.filter(|_| over.state.is_final()).map(|at| format!(" at {}", at.utc())).unwrap_or_default();
-                let text = format!("no sandbox {text:?} lives; the last of that name was removed on request{at}, with its files: see prismctl events --subject {id}");
+                let text = format!("no sandbox {text:?} is active; the last one with that name was removed on request{at}, with its files: see prismctl events --subject {id}");
                 Rejection::new(Reason::NotFound, text)
             }
             Some(over) => {
                 let (state, id) = (over.state, over.id);
-                let text = format!("no sandbox {text:?} lives; the last of that name is {state}: see prismctl explain {id}");
+                let text = format!("no sandbox {text:?} is active; the last one with that name is {state}: see prismctl explain {id}");
                 Rejection::new(Reason::NotFound, text)
             }
             None => match self.find_removed("sandbox", text, sight) {
@@ -293,11 +293,11 @@ impl State {
         } else if sight.only.is_some() {
             let some: Vec<&str> = known().take(NAMED_MAX).map(Name::as_str).collect();
             message.push_str(&format!(
-                "; there is {}: name it with --namespace, or in the field namespace",
+                "; you can use {}: select one with --namespace or the namespace field",
                 some.join(", ")
             ));
         } else {
-            message.push_str("; an administrator makes one with prismctl namespace create");
+            message.push_str("; an administrator can create it with prismctl namespace create");
         }
         Err(Rejection::new(Reason::NotFound, message))
     }

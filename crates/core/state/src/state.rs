@@ -1,6 +1,4 @@
-//! Everything the leader knows, in memory, with the indexes that decisions need.
-//!
-//! Changed only by `apply`; rebuilt from the store by `load`; read through `view`.
+//! The leader's in-memory state and indexes. Changed only by `apply`, rebuilt by `load` and read through `view`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,4 @@
-//! A sweep in memory: the best beam, what each beam reported, and the rungs of successive halving.
-//!
-//! The rungs follow from the beams' records and are never stored.
+//! A sweep in memory: the best beam, reported metrics and successive-halving rungs. Rungs are derived and never stored.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

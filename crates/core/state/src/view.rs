@@ -1,4 +1,4 @@
-//! What others read of the state. Nothing here changes anything.
+//! Read-only queries on the state.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! A webhook is a reader of the event log whose place in it is stored.
+//! Webhook records, each with a stored position in the event log.
 
 use prism_types::{Id, Labels, Name, TimeMs};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Audit events: made with the change, chained, and found out when altered. And records as earlier versions wrote them.
+//! Tests audit event chaining, tamper detection and older record formats.
 
 use crate::common;
 

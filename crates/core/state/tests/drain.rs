@@ -1,4 +1,4 @@
-//! Emptying a node, step by step.
+//! Tests draining a node.
 
 use crate::common;
 

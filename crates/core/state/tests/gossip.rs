@@ -1,4 +1,4 @@
-//! The keys of gossip, what it says of servers, and the end of one that is long gone.
+//! Tests gossip keys, server liveness events and removal of dead servers.
 
 use crate::common;
 

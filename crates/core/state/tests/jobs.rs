@@ -1,4 +1,4 @@
-//! Jobs step by step: retries, cancel, pause, resume, dependencies, limits, losses.
+//! Tests job retries, cancellation, pausing, dependencies, limits and node loss.
 
 use crate::common;
 
@@ -342,7 +342,7 @@ fn dependencies_release_or_cancel() {
         // The last one too names the first that failed.
         let name = &w.job(b).spec().name;
         let why = format!(
-            "it was to run after job {name}, which ended as FAILED: 0 of 1 tasks completed, 1 failed"
+            "it depends on job {name}, which ended as FAILED: 0 of 1 tasks completed, 1 failed"
         );
         assert_eq!(w.job(job).record().message, why);
     }

@@ -1,4 +1,4 @@
-//! Who joins, who is refused, and that no order of requests lets in more than a token allows.
+//! Tests joining, and that no order of requests exceeds a join token's use limit.
 
 use crate::common;
 

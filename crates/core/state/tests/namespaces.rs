@@ -1,4 +1,4 @@
-//! Namespaces, their quotas, and who may give what to whom.
+//! Tests namespaces, quotas and delegation of token permissions.
 
 use crate::common;
 
@@ -84,8 +84,8 @@ fn what_could_never_fit_a_quota_is_refused_with_the_numbers() {
     w.ok(namespace("team", cpu(400)));
     let why = w.err(submission(1, within("team", array(1))));
     assert_eq!(why.reason, Reason::Invalid);
-    let numbers = "0.5 cpu, of 0.4 cpu in all";
-    let said = why.message.contains(numbers) || why.message.contains("500m cpu, of 400m cpu");
+    let numbers = "0.5 cpu (quota: 0.4)";
+    let said = why.message.contains(numbers) || why.message.contains("500m cpu (quota: 400m)");
     assert!(said, "{}", why.message);
     let why = w.err(create(1, "team", None));
     assert_eq!(why.reason, Reason::Invalid);
@@ -97,7 +97,7 @@ fn what_could_never_fit_a_quota_is_refused_with_the_numbers() {
     assert!(
         w.err(submission(1, within("team", array(1))))
             .message
-            .contains("of none")
+            .contains("(quota: 0)")
     );
     // Sandboxes are no tasks.
     w.ok(create(1, "team", None));

@@ -1,5 +1,5 @@
-//! Random sequences of commands, valid and not, repeated, stale, with nodes that come and go. After each, what must hold
-//! always holds; after all, every job can be brought to its end.
+//! Runs random sequences of valid, invalid, repeated and stale commands while nodes join and leave. Invariants must
+//! hold after each command, and every job must be able to finish.
 
 use crate::common;
 

@@ -1,4 +1,4 @@
-//! A backup's state in another cluster: what came along, what did not, and that nothing is claimed to run that does not.
+//! Tests restoring a backup into another cluster, and that no old work is reported as running.
 
 use crate::common;
 
@@ -166,7 +166,7 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
     assert_eq!(gone.state, SandboxState::Failed);
     assert!(
         gone.message
-            .contains("it ran on node n1 of cluster old, from whose backup"),
+            .contains("it was running on node n1 of cluster old"),
         "{}",
         gone.message
     );
@@ -316,7 +316,7 @@ fn of_all_servers_one_is_left() {
     assert_eq!(w.state.members().count(), 1);
     let said: Vec<String> = w.events().into_iter().map(|e| e.message).collect();
     let of = |text: &str| said.iter().any(|s| s.contains(text));
-    assert!(of("server s1 was left behind") && of("server s2 was left behind"));
+    assert!(of("server s1 was removed") && of("server s2 was removed"));
     let count = w.events().len();
     w.ok(Command::RecoverAlone { id: node_id(3) });
     assert_eq!(w.events().len(), count, "twice is once");

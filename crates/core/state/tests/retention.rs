@@ -1,4 +1,4 @@
-//! What is kept of finished work, what goes, and what is said of it afterwards.
+//! Tests retention of finished work and lookups of removed jobs.
 
 use crate::common;
 
@@ -74,7 +74,7 @@ fn a_job_goes_after_thirty_days_with_all_its_keys_and_says_when_and_why() {
         }]
     );
     let said = format!(
-        "job job ({id}) was removed at 1970-01-31 00:17:40Z by rule: namespace default keeps finished work for 30d; it had ended as COMPLETED"
+        "job job ({id}) was removed at 1970-01-31 00:17:40Z by the retention policy: namespace default keeps finished work for 30d; it had ended as COMPLETED"
     );
     assert_eq!(
         [told(&w, "job"), told(&w, &id.to_string())],
@@ -334,7 +334,10 @@ fn a_group_of_which_nothing_is_left_is_told_as_removed() {
     w.expire();
     let after = vec!["samples".to_owned()];
     let why = w.err(submission(2, JobSpec { after, ..array(1) })).message;
-    assert!(why.contains("nothing is left of group samples"), "{why}");
+    assert!(
+        why.contains("all jobs of group samples were removed"),
+        "{why}"
+    );
 }
 
 #[test]

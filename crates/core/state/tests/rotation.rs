@@ -1,4 +1,4 @@
-//! The change of the root: each step, who is waited for, and that nobody ends it too early.
+//! Tests each step of root certificate rotation, and that it cannot finish too early.
 
 use crate::common;
 

@@ -1,4 +1,4 @@
-//! Sandboxes, tokens and damaged stores, step by step.
+//! Tests sandboxes, tokens and corrupt stores.
 
 use crate::common;
 

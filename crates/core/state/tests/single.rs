@@ -1,4 +1,4 @@
-//! Jobs whose tasks never run twice at the same time.
+//! Tests single-instance jobs, whose attempts must never overlap.
 
 use crate::common;
 

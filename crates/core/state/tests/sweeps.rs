@@ -1,4 +1,4 @@
-//! Sweeps step by step: best, halving, aggregate.
+//! Tests best-beam selection, successive halving and aggregates.
 
 use crate::common;
 mod model;

@@ -1,4 +1,4 @@
-//! Where a run may connect to, and what it publishes.
+//! Egress rules and published ports.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::fmt;
@@ -72,7 +72,7 @@ fn port(text: &str) -> Result<u16, String> {
     text.parse()
         .ok()
         .filter(|port| *port > 0)
-        .ok_or_else(|| format!("{text:?} is no port: expected 1 to 65535"))
+        .ok_or_else(|| format!("{text:?} is not a valid port: expected 1 to 65535"))
 }
 
 fn destination(host: &str) -> Result<Destination, String> {
@@ -92,11 +92,11 @@ fn destination(host: &str) -> Result<Destination, String> {
         "internet" | "*" | "0.0.0.0/0" | "::/0" => Ok(Destination::Internet),
         name if HOST_NAMES.contains(&name) => range("127.0.0.1"),
         "localhost" => Err(format!(
-            "localhost is the sandbox itself: list and call its node as {}",
+            "localhost is the sandbox itself: to reach the node, allow and connect to {}",
             HOST_NAMES[0]
         )),
         "none" | "host" | "bridge" | "all" | "true" | "false" => Err(format!(
-            "{host} is no host: expected none alone, internet, or names and ranges; `isolation: none` has the machine's own network"
+            "{host} is not a valid host: expected none (on its own), internet, or host names and address ranges; `isolation: none` uses the node's network directly"
         )),
         _ if host.contains(':')
             || host
@@ -114,7 +114,7 @@ fn destination(host: &str) -> Result<Destination, String> {
             Ok(Destination::Name(host))
         }
         _ => Err(format!(
-            "{host:?} is no host: expected a name such as pypi.org or *.example.com, or a range such as 10.0.0.0/8"
+            "{host:?} is not a valid host: expected a name such as pypi.org or *.example.com, or a range such as 10.0.0.0/8"
         )),
     }
 }
@@ -142,7 +142,9 @@ impl FromStr for EgressRule {
             None => (text, None),
         };
         if ports.as_ref().is_some_and(RangeInclusive::is_empty) {
-            return Err(format!("{text:?} has its higher port first"));
+            return Err(format!(
+                "{text:?} has an invalid port range: expected the lower port first"
+            ));
         }
         Ok(Self {
             to: destination(host.trim_matches(['[', ']']))?,

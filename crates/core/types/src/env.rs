@@ -1,4 +1,4 @@
-//! The environment of a program.
+//! Environment variables of a program.
 
 use std::fmt::{self, Display, Write};
 use std::ops::Range;

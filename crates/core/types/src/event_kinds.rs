@@ -1,4 +1,4 @@
-//! The kinds of events. A test of the gateway holds this list to the source of `prism-state`.
+//! All event kinds. A gateway test checks this list against the source of `prism-state`.
 
 /// All but the audit events, which are named after the operations of the API.
 pub const EVENT_KINDS: &[&str] = &[

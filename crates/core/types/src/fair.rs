@@ -1,4 +1,4 @@
-//! Sharing room so that who takes little loses nothing.
+//! Max-min fair sharing of capacity.
 
 /// The most that each may keep of its amount so that all fit into `room`: only the largest are cut. `u64::MAX` if all fit as they are.
 pub fn fair_limit(mut amounts: Vec<u64>, mut room: u64) -> u64 {

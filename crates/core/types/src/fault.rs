@@ -1,4 +1,4 @@
-//! What can go wrong before a server answers, or instead of one: faults of a command line, and of a server that does not start.
+//! Error codes that never appear in API responses: CLI errors and server start-up failures.
 
 use std::fmt;
 

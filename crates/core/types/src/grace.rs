@@ -1,4 +1,4 @@
-//! What a run that is ended has to save its work.
+//! The grace period in which a task can save its work before it is killed.
 
 use crate::{Env, Millis};
 

@@ -1,4 +1,4 @@
-//! Identifiers. Minted by whoever proposes a thing (never by the core), sortable by creation time.
+//! Identifiers that sort by creation time. The proposer of a command generates them, never the core.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! What is asked of a running sandbox, in the same words from the gateway down to the supervisor.
+//! Requests to a running sandbox, shared by every layer from the gateway to the supervisor.
 
 use serde::{Deserialize, Serialize};
 

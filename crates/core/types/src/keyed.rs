@@ -1,4 +1,4 @@
-//! Parts of positional records that are written in another way than the rest.
+//! Wrappers for parts of positional records that use a different encoding.
 
 use std::ops::{Deref, DerefMut};
 

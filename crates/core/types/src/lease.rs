@@ -1,4 +1,4 @@
-//! The lease under which work runs that must never run twice at the same time. Both sides of it follow from these three lengths.
+//! The three lease durations from which leaders and workers enforce single-instance jobs.
 
 use crate::Millis;
 

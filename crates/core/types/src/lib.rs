@@ -1,6 +1,5 @@
-//! Words that every crate shares: ids, quantities, names, time as a value, states and reasons.
-//!
-//! Nothing here decides, computes or touches the world; a type moves in only at its second user.
+//! Types shared by all crates: ids, quantities, names, time, states and error reasons. The crate does no I/O. Move a
+//! type here only when a second crate needs it.
 
 #![forbid(unsafe_code)]
 

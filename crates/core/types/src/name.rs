@@ -1,4 +1,4 @@
-//! Names people give to things, and the "did you mean" that goes with wrong ones.
+//! Validated resource names and "did you mean" suggestions.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Ranges of addresses, for rules about who may come from where.
+//! CIDR address ranges for access rules.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::fmt;
@@ -25,7 +25,7 @@ impl fmt::Display for IpRangeError {
         let Self { text, why } = self;
         write!(
             f,
-            "{text:?} is no range of addresses: {why}; write 10.0.0.0/8, fd00::/8 or one address"
+            "{text:?} is not a valid address range: {why}; write 10.0.0.0/8, fd00::/8 or a single address"
         )
     }
 }
@@ -79,7 +79,7 @@ impl FromStr for IpRange {
             Some((address, bits)) => (address, Some(bits)),
             None => (text, None),
         };
-        let first: IpAddr = address.parse().map_err(|_| bad("that is no address"))?;
+        let first: IpAddr = address.parse().map_err(|_| bad("invalid IP address"))?;
         if plain(first) != first {
             return Err(bad("it is an IPv4 address written as IPv6"));
         }
@@ -91,10 +91,10 @@ impl FromStr for IpRange {
                 .parse()
                 .ok()
                 .filter(|bits: &u8| *bits <= most && bits.to_string() == text)
-                .ok_or_else(|| bad("what follows the / is not a number of bits"))?,
+                .ok_or_else(|| bad("invalid prefix length after the /"))?,
         };
         if masked(first, bits) != first {
-            return Err(bad("the address has bits beyond the range"));
+            return Err(bad("the address has bits set beyond the prefix length"));
         }
         Ok(Self { first, bits })
     }

@@ -1,4 +1,5 @@
-//! What a node offers beyond processors, memory and disk. It tells that as labels beneath [`PREFIX`], which servers of any version keep.
+//! Node resources other than CPU, memory and disk. They are advertised as labels under [`PREFIX`], which every server
+//! version preserves.
 
 use crate::{Labels, MilliGpu, Name};
 

@@ -1,4 +1,4 @@
-//! Quantities with their units in the type: millicores, bytes, shares of a GPU.
+//! Typed quantities: millicores, bytes and fractions of a GPU.
 
 use std::fmt;
 use std::str::FromStr;

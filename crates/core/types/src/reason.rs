@@ -1,4 +1,4 @@
-//! Why something did not happen: an enum for programs, a sentence for people, what became of the request.
+//! Request errors: a stable reason, a message and whether the request was applied.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::Millis;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
-    /// The request or file is malformed or breaks a limit.
+    /// The request or file is invalid, or exceeds a limit, a quota or the capacity of every node.
     Invalid,
     /// No such thing.
     NotFound,

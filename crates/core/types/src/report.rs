@@ -1,4 +1,4 @@
-//! What is known of a run when it is over.
+//! The report of a finished run.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub fn signal_text(signal: i32) -> String {
 pub fn exit_text(code: i32) -> String {
     match code {
         129..=159 => format!(
-            "{code}, a program in it ended by {}",
+            "{code}, a child process was killed by {}",
             signal_text(code - 128)
         ),
         _ => code.to_string(),

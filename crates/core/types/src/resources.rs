@@ -1,4 +1,4 @@
-//! The bundle of quantities that a thing asks for.
+//! The CPU, memory, disk and GPU that a task or sandbox requests.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,6 +1,5 @@
-//! What a token is for: which namespaces, which things, which verbs. A role says how much, a scope says of what.
-//!
-//! Plain sets and their inclusion; who asks for what is decided by the table of routes.
+//! Token scopes: sets of namespaces, resources and verbs that narrow a role. The route table defines what each request
+//! needs.
 
 use std::collections::BTreeSet;
 use std::fmt;

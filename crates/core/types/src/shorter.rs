@@ -1,5 +1,4 @@
-//! Records gain fields at their end. What an earlier version wrote lacks the last ones, and is read with their defaults: no twin of a type
-//! is needed for it.
+//! Decodes older records that lack trailing fields by using their defaults, so no separate legacy type is needed.
 
 use serde::de::{Deserialize, Deserializer, Visitor};
 

@@ -1,4 +1,4 @@
-//! The states that people see. Their names are fixed: clients match on them.
+//! User-visible states. Clients match on their names, which must not change.
 
 use serde::{Deserialize, Serialize};
 

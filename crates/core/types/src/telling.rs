@@ -1,4 +1,4 @@
-//! Which of a program's last words say why it failed.
+//! Summarises why a program failed from the end of its output.
 
 mod beside;
 mod marks;

@@ -1,4 +1,4 @@
-//! Time as a value: the core is told what time it is.
+//! Timestamps and durations. The core receives the time as an argument and never reads a clock.
 
 use std::fmt;
 

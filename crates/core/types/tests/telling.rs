@@ -1,4 +1,4 @@
-//! Which of a program's last words tells why it failed, for what ordinary programs print.
+//! Tests error summaries for typical program output.
 
 mod recorded;
 

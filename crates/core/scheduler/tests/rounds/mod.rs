@@ -1,4 +1,4 @@
-//! Rounds of planning over a world of the state's own tests: each plan is carried out, and tasks end.
+//! Test harness that runs scheduling rounds, applies each plan and finishes tasks.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `network`, `publish`, `secrets` and `devices`.
+//! Decodes `network`, `publish`, `secrets` and `devices`.
 
 use prism_types::{Destination, EgressRule};
 
@@ -34,7 +34,7 @@ pub(super) fn attachments(
         network: match top.get("network").and_then(|c| c.as_text()) {
             Some("none") => Vec::new(),
             _ => each(top, "network", |c| {
-                c.parse("none, internet, or a list of names and ranges")
+                c.parse("none, internet, or a list of host names and address ranges")
             })?,
         },
         publish: each(top, "publish", |c| {
@@ -51,7 +51,7 @@ pub(super) fn attachments(
             && !headers.insert((host, header.split(':').next().map(str::to_ascii_lowercase)))
         {
             let why = format!(
-                "two would be the same header for {host}: give both as variables, without `host`"
+                "two secrets set the same header for {host}: remove `host` to pass them as environment variables"
             );
             return Err(top.need("secrets")?.error(why));
         }
@@ -64,7 +64,7 @@ pub(super) fn attachments(
             .get("network")
             .is_some_and(|c| c.as_text() == Some("none"));
         if is_closed || attached.has_network() {
-            return Err(top.need("isolation")?.error("a plain process has the machine's own network: `network`, `publish` and a secret's `host` need a sandbox"));
+            return Err(top.need("isolation")?.error("an unsandboxed process uses the node's network directly: `network`, `publish` and a secret's `host` need a sandbox"));
         }
     }
     Ok(attached)
@@ -73,7 +73,7 @@ pub(super) fn attachments(
 fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
     let field = |name: &str, read: fn(&str) -> Result<String, String>| {
         c.get(name)
-            .map(|c| read(c.text("a text", limits::PATH_MAX)?).map_err(|why| c.error(why)))
+            .map(|c| read(c.text("a string", limits::PATH_MAX)?).map_err(|why| c.error(why)))
             .transpose()
     };
     let mut secret = SecretUse::default();
@@ -96,7 +96,7 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
     match (&secret.host, &secret.file) {
         (Some(_), Some(_)) => {
             return Err(c.error(
-                "`host` keeps it out of the sandbox, and `file` puts it in: expected one of them",
+                "`host` and `file` cannot be combined: `host` keeps the secret outside the sandbox, and `file` writes it inside",
             ));
         }
         (Some(_), None) => {
@@ -105,7 +105,9 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
                 .or_else(|| Some(format!("Authorization: Bearer {}", SecretUse::VALUE)))
         }
         (None, _) if secret.header.is_some() => {
-            return Err(c.error("`header` without the `host` whose requests get it"));
+            return Err(c.error(
+                "`header` requires `host`, which selects the requests that get the header",
+            ));
         }
         (None, None) if secret.env.is_none() => {
             let usual = secret.name.to_ascii_uppercase().replace(['-', '.'], "_");
@@ -120,7 +122,7 @@ fn variable(name: &str) -> Result<String, String> {
     match is_identifier(name, 255) && !name.starts_with("PRISM_") {
         true => Ok(name.to_owned()),
         false => Err(format!(
-            "{} cannot be its variable: expected letters, digits and _ in `env`, not beginning with PRISM_",
+            "{} is not a valid variable name: set `env` to a name of letters, digits and _ that does not start with PRISM_",
             quoted(name)
         )),
     }
@@ -132,13 +134,13 @@ fn origin(text: &str) -> Result<String, String> {
     let usual = match scheme {
         "https" => 443,
         "http" => 80,
-        _ => return Err("expected a host name, for HTTPS, or http://NAME".to_owned()),
+        _ => return Err("expected a host name (HTTPS) or http://NAME".to_owned()),
     };
     let mut rule: EgressRule = host.trim_end_matches('/').parse()?;
     rule.ports.get_or_insert(usual..=usual);
     match rule.to {
         Destination::Name(_) => Ok(format!("{scheme}://{rule}")),
-        _ => Err("expected the name of a host, such as api.example.com; for an address or the node itself, list that in `network` and give the secret as `env`".to_owned()),
+        _ => Err("expected a host name such as api.example.com; to reach an IP address or the node itself, list it in `network` and pass the secret with `env`".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The fields that jobs, sweeps and sandboxes share.
+//! Decodes the fields shared by jobs, sweeps and sandboxes.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ fn task_text(top: &Cursor<'_>) -> Result<String, SpecError> {
     let length = text.chars().count();
     if length > limits::TASK_TEXT_MAX {
         let most = limits::TASK_TEXT_MAX;
-        return Err(c.error(format!("{length} characters; at most {most}")));
+        return Err(c.error(format!("{length} characters; the limit is {most}")));
     }
     Ok(text.to_owned())
 }
@@ -91,7 +91,7 @@ pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecEr
     let entries = table.entries("a table of variables")?;
     if entries.len() > limits::ENV_MAX {
         let most = limits::ENV_MAX;
-        return Err(table.error(format!("{} variables; at most {most}", entries.len())));
+        return Err(table.error(format!("{} variables; the limit is {most}", entries.len())));
     }
     let mut env = BTreeMap::new();
     let mut bytes = 0;
@@ -99,20 +99,22 @@ pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecEr
         let c = table.enter(entry);
         if !is_identifier(&entry.key, 255) {
             return Err(c.error(format!(
-                "{} cannot be a variable: expected letters, digits and _, not starting with a digit",
+                "{} is not a valid variable name: expected letters, digits and _, not starting with a digit",
                 quoted(&entry.key)
             )));
         }
         if entry.key.starts_with("PRISM_") {
-            return Err(c.error("variables that start with PRISM_ are set by prism itself"));
+            return Err(c.error("variables that start with PRISM_ are reserved"));
         }
-        let value = c.scalar("a text or number", limits::ENV_BYTES_MAX)?;
+        let value = c.scalar("a string or number", limits::ENV_BYTES_MAX)?;
         bytes += entry.key.len() + value.len();
         env.insert(entry.key.to_string(), value.to_owned());
     }
     if bytes > limits::ENV_BYTES_MAX {
         let most = limits::ENV_BYTES_MAX;
-        return Err(table.error(format!("{bytes} bytes of names and values; at most {most}")));
+        return Err(table.error(format!(
+            "{bytes} bytes of names and values; the limit is {most}"
+        )));
     }
     Ok(env)
 }
@@ -163,7 +165,7 @@ fn grace(top: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
     };
     let grace = c.duration()?;
     match grace > limits::GRACE_MAX {
-        true => Err(c.error(format!("longer than {}", limits::GRACE_MAX))),
+        true => Err(c.error(format!("must not be longer than {}", limits::GRACE_MAX))),
         false => Ok(Some(grace)),
     }
 }
@@ -191,7 +193,7 @@ fn single_instance(top: &Cursor<'_>, isolation: IsolationSpec) -> Result<bool, S
     let on = c.truth()?;
     match isolation {
         IsolationSpec::None if on => Err(
-            c.error("not with isolation: none: what a plain process leaves behind may outlive it")
+            c.error("cannot be used with isolation: none, because children of an unsandboxed process can outlive it")
         ),
         _ => Ok(on),
     }
@@ -220,18 +222,18 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
     if let Some(c) = table.get("cpu") {
         resources.cpu = c.parse("an amount of cpu such as 2, 0.5 or 500m")?;
         if resources.cpu.0 == 0 {
-            return Err(c.error("no cpu at all: expected at least 1m"));
+            return Err(c.error("cpu cannot be zero: expected at least 1m"));
         }
         if resources.cpu > limits::CPU_MAX {
             let most = limits::CPU_MAX;
-            let message = format!("more cpu than one may ask for: expected up to {most} cores");
+            let message = format!("cpu request is too large: expected up to {most} cores");
             return Err(c.error(message));
         }
     }
     if let Some(c) = table.get("memory") {
         resources.memory = c.parse("a size such as 256Mi, 1G or 4096")?;
         if resources.memory < Bytes::mib(1) {
-            return Err(c.error("too little memory to start anything: expected at least 1Mi; a number without a unit is bytes"));
+            return Err(c.error("memory request is too small: expected at least 1Mi; a number without a unit is bytes"));
         }
     }
     if let Some(c) = table.get("disk") {
@@ -286,7 +288,10 @@ fn read_backoff(table: &Cursor<'_>, longest: &str, to: &mut Backoff) -> Result<(
     if let Some(c) = table.get(longest) {
         to.max = c.duration()?;
         if to.max < to.initial {
-            return Err(c.error(format!("shorter than the first wait of {}", to.initial)));
+            return Err(c.error(format!(
+                "must not be shorter than the initial delay of {}",
+                to.initial
+            )));
         }
     }
     if let Some(c) = table.get("jitter") {
@@ -303,7 +308,7 @@ fn after(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         return Ok(vec![after_one(&c)?]);
     }
     c.items(
-        "a list of names or ids of jobs, or names of groups",
+        "a list of job names, job ids or group names",
         limits::AFTER_MAX,
     )?
     .map(|item| after_one(&item))
@@ -314,7 +319,9 @@ fn after_one(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a name or id", 4_096)?;
     let name = text.strip_prefix(ANYHOW).unwrap_or(text);
     if name.starts_with("after") && name.contains(':') {
-        return Err(c.error("expected NAME for afterok:NAME, and any:NAME for afterany:NAME"));
+        return Err(
+            c.error("write NAME instead of afterok:NAME, and any:NAME instead of afterany:NAME")
+        );
     }
     name.parse::<Name>()
         .map_err(|why| c.error(why.to_string()))?;
@@ -328,7 +335,7 @@ pub(super) fn labels(top: &Cursor<'_>) -> Result<Labels, SpecError> {
     let entries = table.entries("a table of labels")?;
     if entries.len() > limits::LABELS_MAX {
         let most = limits::LABELS_MAX;
-        return Err(table.error(format!("{} labels; at most {most}", entries.len())));
+        return Err(table.error(format!("{} labels; the limit is {most}", entries.len())));
     }
     let mut labels = Labels::new();
     for entry in entries {
@@ -341,13 +348,13 @@ pub(super) fn labels(top: &Cursor<'_>) -> Result<Labels, SpecError> {
                 .all(|b| b.is_ascii_alphanumeric() || b"._/-".contains(&b));
         if !ok {
             return Err(c.error(format!(
-                "{} cannot be a label: expected 1 to 63 letters, digits, ., _, / and -",
+                "{} is not a valid label key: expected 1 to 63 letters, digits, ., _, / and -",
                 quoted(&entry.key)
             )));
         }
-        let value = c.scalar("a text or number", limits::LABEL_VALUE_MAX)?;
+        let value = c.scalar("a string or number", limits::LABEL_VALUE_MAX)?;
         if value.chars().any(char::is_control) {
-            return Err(c.error("a control character: expected plain text"));
+            return Err(c.error("expected plain text, found a control character"));
         }
         labels.insert(entry.key.to_string(), value.to_owned());
     }

@@ -1,4 +1,4 @@
-//! Commands, and the scripts and files that travel with them.
+//! Decodes commands, scripts and uploaded files.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,27 +22,27 @@ pub(super) fn program(owner: &Cursor<'_>, own_files: bool) -> Result<Program, Sp
 pub(super) fn command(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     if !c.is_list() {
         let line = c.text(
-            "a list of arguments, or a line for the shell",
+            "a list of arguments, or a shell command line",
             limits::ARG_MAX,
         )?;
         if line.trim().is_empty() {
-            return Err(c.error("an empty command"));
+            return Err(c.error("the command is empty"));
         }
         return Ok(crate::shell_line::command_of(line));
     }
     let mut args = Vec::new();
     let mut bytes = 0;
     for item in c.items("a list of arguments", limits::ARGS_MAX)? {
-        let arg = item.scalar("a text or number", limits::ARG_MAX)?;
+        let arg = item.scalar("a string or number", limits::ARG_MAX)?;
         bytes += arg.len() + 1;
         args.push(arg.to_owned());
     }
     if args.first().is_none_or(|program| program.trim().is_empty()) {
-        return Err(c.error("an empty command: expected a program and its arguments"));
+        return Err(c.error("the command is empty: expected a program and its arguments"));
     }
     if bytes > limits::ARGS_BYTES_MAX {
         let most = limits::ARGS_BYTES_MAX;
-        return Err(c.error(format!("{bytes} bytes of arguments; at most {most}")));
+        return Err(c.error(format!("{bytes} bytes of arguments; the limit is {most}")));
     }
     Ok(args)
 }
@@ -81,7 +81,7 @@ pub(super) fn file(c: &Cursor<'_>) -> Result<FileDraft, SpecError> {
     let content = content(c)?;
     if content.is_none() && c.request {
         return Err(c.error(
-            "no content: the server cannot read files of your machine; send content or content_base64",
+            "no content: the server cannot read files on your machine; send content or content_base64",
         ));
     }
     Ok(FileDraft {
@@ -97,7 +97,7 @@ pub(super) fn path_of(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a path", usize::MAX)?;
     let is_elsewhere = text.starts_with('/') || text.split('/').any(|part| part == "..");
     let more = match is_elsewhere && c.spot().field.starts_with("files") {
-        true => "; `volumes` shows tasks what lies elsewhere",
+        true => "; use `volumes` to mount paths outside this directory",
         false => "",
     };
     paths::clean(text).map_err(|m| c.error(m + more))
@@ -106,21 +106,21 @@ pub(super) fn path_of(c: &Cursor<'_>) -> Result<String, SpecError> {
 fn content(c: &Cursor<'_>) -> Result<Option<Vec<u8>>, SpecError> {
     match (c.get("content"), c.get("content_base64")) {
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(c.error("both content and content_base64: expected one of them")),
+        (Some(_), Some(_)) => Err(c.error("content and content_base64 cannot be combined")),
         // A NUL is no trouble in a file, so this does not go through `text`.
         (Some(text), None) => match fits(&text, text.text_len()).map(|()| text.long_text())? {
             Some(content) => Ok(Some(content.into_owned().into_bytes())),
-            None => text.text("a text", 0).map(|_| None),
+            None => text.text("a string", 0).map(|_| None),
         },
         (None, Some(coded)) => {
             fits(&coded, coded.text_len() / 4 * 3)?;
             let text = match coded.long_text() {
                 Some(text) => text,
-                None => coded.text("a text in base 64", usize::MAX)?.into(),
+                None => coded.text("a base64 string", usize::MAX)?.into(),
             };
             let bytes = STANDARD
                 .decode(&*text)
-                .map_err(|e| coded.error(format!("not base 64: {e}")))?;
+                .map_err(|e| coded.error(format!("invalid base64: {e}")))?;
             Ok(Some(bytes))
         }
     }
@@ -132,7 +132,7 @@ fn fits(c: &Cursor<'_>, bytes: usize) -> Result<(), SpecError> {
     match u64::try_from(bytes).is_ok_and(|n| n <= most + 3) {
         true => Ok(()),
         false => Err(c.error(format!(
-            "{bytes} bytes; all contents together have at most {} MiB: upload more to POST /api/v1/contents, and name it in trees",
+            "{bytes} bytes; inline files are limited to {} MiB in total: upload larger ones with POST /api/v1/contents and list them in trees",
             most >> 20
         ))),
     }

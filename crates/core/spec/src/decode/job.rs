@@ -1,4 +1,4 @@
-//! A job: its program, and how many tasks are made of it.
+//! Decodes a job's program and tasks.
 
 use super::{common, files};
 use crate::cursor::Cursor;
@@ -49,7 +49,7 @@ const FIELDS: &[&str] = &[
 ];
 
 pub(super) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
-    top.only("a table with job: at its top", FIELDS)?;
+    top.only("a table with a top-level job: key", FIELDS)?;
     let spec = common::base(top, "job")?;
     let program = files::program(top, false)?;
     Ok(Draft {
@@ -64,7 +64,7 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
 fn work(top: &Cursor<'_>, own: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {
     match (top.get("array"), top.get("tasks"), top.get("map")) {
 (None, None, None) => Ok(WorkDraft::Array { count: repeat.max(1) }),
-_ if repeat > 0 => Err(top.need("repeat")?.error("it repeats one command; for several inputs with seeds each, write a sweep with them in its `space`")),
+_ if repeat > 0 => Err(top.need("repeat")?.error("`repeat` applies to a single command; to run several inputs with several seeds, write a sweep with the inputs in its `space`")),
         (Some(c), None, None) => Ok(WorkDraft::Array {
             count: c.count(1, JobSpec::TASKS_MAX)?,
         }),
@@ -80,7 +80,7 @@ fn tasks(list: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
     let inherited = own.command.as_deref().map_or(256, size);
     list.each(
         "a list of tasks",
-        "an empty list: expected at least one task",
+        "the list is empty: expected at least one task",
         limits::LISTED_MAX,
         |c| {
             c.only(
@@ -89,7 +89,7 @@ fn tasks(list: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
             )?;
             let command = c.get("command").map(|n| files::command(&n)).transpose()?;
             if command.is_none() && own.is_empty() {
-                return Err(c.error("\"command\" is missing, and the job has none for all tasks"));
+                return Err(c.error("\"command\" is missing, and the job has no default command"));
             }
             let env = common::env(c)?;
             let vars = env.iter().map(|(k, v)| k.len() + v.len() + 100);
@@ -97,7 +97,7 @@ fn tasks(list: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
             if bytes > limits::TASKS_BYTES_MAX {
                 let most = limits::TASKS_BYTES_MAX >> 20;
                 return Err(c.error(format!(
-                    "the tasks up to here take more than {most} MiB: use array or map, or several jobs"
+                    "the task list is larger than {most} MiB: use array or map, or split the job"
                 )));
             }
             tasks.push(ListedTask {
@@ -126,7 +126,7 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
         c.only(what, &["file", "lines"])?;
         if let Some(list) = c.get("lines") {
             if c.get("file").is_some() {
-                return Err(c.error("both file and lines: expected one of them"));
+                return Err(c.error("file and lines cannot be combined"));
             }
             return lines(&list);
         }
@@ -139,7 +139,7 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
     let file = holder.as_ref().unwrap_or(c);
     if c.request {
         return Err(file.error(
-            "the server cannot read files of your machine; send the lines as {lines: [...]}",
+            "the server cannot read files on your machine; send the lines as {lines: [...]}",
         ));
     }
     Ok(MapDraft::File(FileDraft {
@@ -153,11 +153,11 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
 fn lines(list: &Cursor<'_>) -> Result<MapDraft, SpecError> {
     let mut lines = Lines::default();
     list.each(
-        "a list of texts",
+        "a list of strings",
         "no lines: expected at least one",
         limits::LISTED_MAX,
         |item| {
-            lines.push(item.scalar("a text or number", limits::LINE_MAX)?);
+            lines.push(item.scalar("a string or number", limits::LINE_MAX)?);
             match lines.bytes() > limits::LINES_BYTES_MAX {
                 true => Err(list.error(format!(
                     "more than {} MiB of lines",

@@ -1,4 +1,4 @@
-//! `project`, `python`, `environments`, `trees`, `outputs` and `repeat`.
+//! Decodes `project`, `python`, `environments`, `trees`, `outputs` and `repeat`.
 
 use super::attachments::each;
 use super::volumes::place;
@@ -27,9 +27,10 @@ pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Projec
     };
     let trees = each(top, "trees", tree)?;
     if trees.len() > limits::VOLUMES_MAX {
-        return Err(top
-            .need("trees")?
-            .error(format!("at most {}", limits::VOLUMES_MAX)));
+        return Err(top.need("trees")?.error(format!(
+            "too many trees; the limit is {}",
+            limits::VOLUMES_MAX
+        )));
     }
     Ok(Project {
         trees,
@@ -55,7 +56,7 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
         .filter(|v| v.size.is_some() && !v.keep);
     if let Some(volume) = scratch.find(|v| v.at.starts_with(&whole)) {
         return Err(c.error(format!(
-            "what is in the volume at {} would not be kept: put that elsewhere",
+            "files in the volume at {} would not be saved as outputs: mount the volume outside this path",
             volume.at
         )));
     }
@@ -65,7 +66,7 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
         .map(|v| &v.at)
         .chain(attached.volumes.iter().map(|v| &v.at));
     match places.find(|at| whole.starts_with(&format!("{at}/"))) {
-        Some(at) => Err(c.error(format!("{} is in the volume at {at}, which all tasks share and which keeps it: leave out one of them", quoted(&path)))),
+        Some(at) => Err(c.error(format!("{} is in the shared volume at {at}, which already stores it: remove either the output or the volume", quoted(&path)))),
         None => Ok(path),
     }
 }
@@ -78,7 +79,7 @@ fn with_wildcards(mut rest: &str) -> Result<String, &'static str> {
         .and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
     {
         if name.contains(',') {
-            return Err("a pattern has no {a,b}: list each of them");
+            return Err("patterns do not support {a,b}: list each path separately");
         }
         path += before;
         if !path.ends_with('*') {
@@ -120,8 +121,8 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
 pub(super) fn local(top: &Cursor<'_>) -> Result<Local, SpecError> {
     let folder = |c: &Cursor<'_>| {
         match c.request {
-        true => Err(c.error("the server cannot read folders of your machine: upload their files to /contents, and name them in `trees`")),
-        false => Ok(c.scalar("a folder", limits::PATH_MAX)?.to_owned()),
+        true => Err(c.error("the server cannot read directories on your machine: upload their files to /contents and list them in `trees`")),
+        false => Ok(c.scalar("a directory", limits::PATH_MAX)?.to_owned()),
     }
     };
     Ok(Local {

@@ -1,4 +1,4 @@
-//! A sandbox.
+//! Decodes a sandbox spec.
 
 use prism_types::Millis;
 
@@ -32,9 +32,11 @@ pub(super) fn sandbox(
     top: &Cursor<'_>,
     unless_said: Option<Millis>,
 ) -> Result<SandboxSpec, SpecError> {
-    top.only("a table of a sandbox's fields", FIELDS)?;
+    top.only("a table of sandbox fields", FIELDS)?;
     let name = match (top.get("sandbox"), top.get("name")) {
-        (Some(_), Some(c)) => return Err(c.error("named twice: expected sandbox or name")),
+        (Some(_), Some(c)) => {
+            return Err(c.error("the name is set twice: use either sandbox or name"));
+        }
         (Some(c), None) | (None, Some(c)) => Some(c.name()?),
         (None, None) => None,
     };

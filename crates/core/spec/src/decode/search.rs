@@ -1,4 +1,4 @@
-//! `search`: how points are taken from the space.
+//! Decodes `search`, which selects points from the space.
 
 use super::space::{self, Parameters};
 use crate::cursor::Cursor;
@@ -53,7 +53,7 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
         parameters.name(own, c)?;
         if is_taken {
             return Err(c.error(format!(
-                "the search sets {own} itself: take it out of `space` and `list`"
+                "the search sets {own} itself: remove it from `space` and `list`"
             )));
         }
     }
@@ -78,7 +78,7 @@ fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
         .find(|(name, d)| endless(d) && !is_listed(&plan.given, name))
     {
         return Err(format!(
-            "a grid over {name}, which takes any number between two: give it steps: N, or add search: {{random: N, seed: S}}"
+            "a grid cannot cover the continuous parameter {name}: give it steps: N, or add search: {{random: N, seed: S}}"
         ));
     }
     // Draws of these repeat.
@@ -92,7 +92,7 @@ fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
     let most = limits::POINTS_MAX;
     match plan.method {
         Method::Grid if is_simple && grid > u64::from(most) => Err(format!(
-            "a grid of {grid} points; at most {most}: take fewer values, or search: {{random: N, seed: S}}"
+            "the grid has {grid} points; the limit is {most}: use fewer values, or search: {{random: N, seed: S}}"
         )),
         Method::Grid if is_simple => Ok(Search::Grid),
         Method::Random(points) if is_simple => Ok(Search::Random {
@@ -127,7 +127,7 @@ fn spelt_alike(plan: &Plan, space: &Space) -> Result<(), String> {
                 .find(|one| number(one) == number(value) && !is_choice)
             {
                 return Err(format!(
-                    "the list has {name}: {value} and `when` has {other}: write both alike"
+                    "the list has {name}: {value} but `when` has {other}: write the number the same way in both"
                 ));
             }
         }
@@ -143,7 +143,7 @@ fn takes_list(plan: &Plan, space: &Space) -> Result<(), String> {
     };
     if plan.given.len() > room as usize {
         return Err(format!(
-            "the list has {} points, and the search begins only {room}",
+            "the list has {} points, but the search starts only {room}",
             plan.given.len()
         ));
     }
@@ -152,7 +152,7 @@ fn takes_list(plan: &Plan, space: &Space) -> Result<(), String> {
     };
     match plan.parameters.iter().find(|name| !is_known(name)) {
         Some(name) => Err(format!(
-            "the list has {name}, which `space` lacks for the other points"
+            "the list sets {name}, but `space` does not define it for the other points"
         )),
         None => Ok(()),
     }
@@ -235,9 +235,9 @@ fn population(c: &Cursor<'_>, space: &Space) -> Result<Population, SpecError> {
         }
     };
     if mutate.is_empty() {
-        return Err(c.error(
-            "name the parameters that may change while a model is trained: mutate: [NAME, ...]",
-        ));
+        return Err(
+            c.error("list the parameters that may change during training: mutate: [NAME, ...]")
+        );
     }
     Ok(Population {
         size: c.need("size")?.count(2, 1_000)?,

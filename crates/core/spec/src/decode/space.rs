@@ -1,4 +1,4 @@
-//! `space`: parameters, their values and their conditions.
+//! Decodes `space`: parameters, their values and their conditions.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Parameters {
         let entries = table.entries("a table of parameters")?;
         if entries.len() > limits::PARAMETERS_MAX {
             let most = limits::PARAMETERS_MAX;
-            return Err(table.error(format!("{} parameters; at most {most}", entries.len())));
+            return Err(table.error(format!("{} parameters; the limit is {most}", entries.len())));
         }
         // Draws go by the order of parameters, which many writers of JSON do not keep.
         let mut rest: Vec<_> = entries.iter().collect();
@@ -65,7 +65,7 @@ impl Parameters {
                     when: self.when(&when)?,
                     otherwise,
                 }),
-                None if otherwise.is_some() => return Err(c.error("else goes with when only")),
+                None if otherwise.is_some() => return Err(c.error("`else` requires `when`")),
                 None => {}
             }
             self.name(&entry.key, &c)?;
@@ -84,7 +84,7 @@ impl Parameters {
     pub fn name(&mut self, name: &str, c: &Cursor<'_>) -> Result<(), SpecError> {
         if !is_identifier(&name.replace(['.', '-'], "0"), 128) {
             return Err(c.error(format!(
-                "{} cannot name a parameter: expected 1 to 128 letters, digits, _, . and -, starting with a letter or _",
+                "{} is not a valid parameter name: expected 1 to 128 letters, digits, _, . and -, starting with a letter or _",
                 quoted(name)
             )));
         }
@@ -94,7 +94,7 @@ impl Parameters {
             .or_insert_with(|| name.to_owned());
         if other != name {
             return Err(c.error(format!(
-                "differs from {other} only by case or punctuation, so both would be the variable {}",
+                "differs from {other} only by case or punctuation, so both would set the variable {}",
                 variable(name)
             )));
         }
@@ -113,7 +113,7 @@ impl Parameters {
                 let near = prism_types::nearest(&name, self.names.values().map(String::as_str));
                 let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
                 return Err(c.error(format!(
-                    "{} is no parameter, or depends on this one{near}",
+                    "{} is not a parameter, or it depends on this one{near}",
                     quoted(&name)
                 )));
             }
@@ -152,7 +152,7 @@ impl Parameters {
                 };
                 if let Some(never) = among.iter().find(|one| !has(one)) {
                     let spelt = spelt_otherwise(other, never).map_or(String::new(), |known| {
-                        format!(": its list spells that {known}")
+                        format!(": its list of values spells it {known}")
                     });
                     return Err(
                         c.error(format!("{name} is never {}{spelt}", quoted(&plain(never))))
@@ -183,7 +183,7 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
         return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
     }
     c.only(
-        &format!("{FORMS}; a parameter within another is named so: model.lr"),
+        &format!("{FORMS}; write nested parameters with a dot, as in model.lr"),
         &[
             "choice",
             "range",
@@ -206,7 +206,7 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
     let steps_count = steps.map(|s| s.count(1, limits::POINTS_MAX)).transpose()?;
     let forms = ["choice", "range", "uniform", "log_uniform"].map(|form| c.get(form));
     if let (Some(s), [Some(_), _, _, _] | [_, Some(_), _, _]) = (&steps, &forms) {
-        return Err(s.error("steps goes with uniform and log_uniform only"));
+        return Err(s.error("steps requires uniform, log_uniform or log_range"));
     }
     match forms {
         [Some(form), None, None, None] => choice(&form),
@@ -234,7 +234,7 @@ pub(super) fn value(c: &Cursor<'_>) -> Result<String, SpecError> {
     match c.get("written") {
         // As this product writes a number that JSON would write in another way.
         Some(text) => written(&text),
-        None => c.json_value("a text, number or truth value, null, or a list of them"),
+        None => c.json_value("a string, number, boolean, null, or a list of these"),
     }
 }
 
@@ -244,7 +244,7 @@ fn listed(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         .map(|item| value(&item))
         .collect::<Result<Vec<_>, _>>()?;
     if values.is_empty() {
-        return Err(c.error("nothing to choose from: expected at least one value"));
+        return Err(c.error("the list is empty: expected at least one value"));
     }
     Ok(values)
 }
@@ -267,7 +267,7 @@ fn range(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
     let (low, high) = (from.whole(-edge, edge)?, to.whole(-edge, edge)?);
     if low > high {
         return Err(c.error(format!(
-            "from {low} down to {high}: expected the lower one first"
+            "invalid range from {low} to {high}: expected the lower bound first"
         )));
     }
     let step = items.get(2).map_or(Ok(1), |s| s.whole(1, edge))?;
@@ -284,14 +284,16 @@ fn bounds(c: &Cursor<'_>, lowest: f64) -> Result<(f64, f64), SpecError> {
         return Err(c.error("expected [low, high]"));
     };
     if lowest > 0.0 && low.number(-1e300, 1e300)? < 0.0 {
-        return Err(low.error("expected a number above 0: the values themselves, such as 1e-5, and not their exponents"));
+        return Err(
+            low.error("expected a number above 0: write the value, such as 1e-5, not its exponent")
+        );
     }
     let (low, high) = (low.number(lowest, 1e300)?, high.number(lowest, 1e300)?);
     if low < high {
         Ok((low, high))
     } else {
         Err(c.error(format!(
-            "from {low} to {high}: expected the lower one first"
+            "invalid range from {low} to {high}: expected the lower bound first"
         )))
     }
 }

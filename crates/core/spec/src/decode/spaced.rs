@@ -1,4 +1,4 @@
-//! Parameters whose values are written as a rule and become a list of them: whole numbers evenly in the logarithm, and numbers by a step.
+//! Expands log-spaced integer ranges and fixed-step ranges into lists of values.
 
 use crate::cursor::Cursor;
 use crate::error::SpecError;
@@ -23,7 +23,7 @@ pub(super) fn log_range(
     let (low, high) = (from.count(1, u32::MAX)?, to.count(1, u32::MAX)?);
     if low >= high {
         return Err(form.error(format!(
-            "from {low} to {high}: expected the lower one first"
+            "invalid range from {low} to {high}: expected the lower bound first"
         )));
     }
     let steps = match table.get("steps") {
@@ -36,7 +36,7 @@ pub(super) fn log_range(
         }
         None => {
             return Err(form.error(
-                "a grid over it needs to know how many values: add steps: N, or search: {random: N, seed: S}",
+                "a grid needs the number of values in this range: add steps: N, or search: {random: N, seed: S}",
             ));
         }
     };
@@ -69,7 +69,7 @@ pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension
     if !(1.0..=limits::CHOICES_MAX as f64).contains(&count) {
         let most = limits::CHOICES_MAX;
         return Err(step.error(format!(
-            "{count} values from {low} to {high}; from 1 to {most}"
+            "this step gives {count} values from {low} to {high}; expected 1 to {most}"
         )));
     }
     let value = |n: u32| {

@@ -1,4 +1,4 @@
-//! A sweep: what runs, over which space, and what is best.
+//! Decodes a sweep's runners, objective, early stopping and aggregate.
 
 use prism_types::Millis;
 
@@ -57,7 +57,7 @@ const FIELDS: &[&str] = &[
 ];
 
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
-    top.only("a table with sweep: at its top", FIELDS)?;
+    top.only("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let (space, search) = search::search(top)?;
     spec.budget = top
@@ -76,7 +76,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
     };
     if let Some(time) = time {
         if let Some(c) = top.get("timeout") {
-            let why = "timeout and early_stop: {after} both end a beam: the first fails it, after the second what it has reached counts";
+            let why = "timeout and early_stop: {after} cannot be combined: timeout fails a beam, while early_stop stops it and keeps its result so far";
             return Err(c.error(why));
         }
         (spec.timeout, spec.time_counts) = (Some(time), true);
@@ -112,7 +112,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
     if beams >= u64::from(JobSpec::TASKS_MAX) {
         let most = JobSpec::TASKS_MAX;
         return Err(top.error(format!(
-            "{points} points for each of {} runners; at most {most} tasks in one sweep",
+            "{points} points for each of {} runners; a sweep can have at most {most} tasks",
             draft.runners.len()
         )));
     }
@@ -131,12 +131,12 @@ fn runners(top: &Cursor<'_>, own: &Program) -> Result<Vec<(String, Program)>, Sp
         return Ok(Vec::new());
     };
     if own.command.is_some() || own.script.is_some() {
-        return Err(table.error("runners together with command or script: expected one of them"));
+        return Err(table.error("runners cannot be combined with command or script"));
     }
     let entries = table.entries("a table of runners, by name")?;
     if entries.is_empty() || entries.len() > limits::RUNNERS_MAX {
         let most = limits::RUNNERS_MAX;
-        return Err(table.error(format!("{} runners; from 1 to {most}", entries.len())));
+        return Err(table.error(format!("{} runners; expected 1 to {most}", entries.len())));
     }
     entries
         .iter()
@@ -149,7 +149,7 @@ fn runners(top: &Cursor<'_>, own: &Program) -> Result<Vec<(String, Program)>, Sp
                     .all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b));
             if !ok {
                 return Err(c.error(format!(
-                    "{} cannot name a runner: expected 1 to 63 letters, digits, _ and -",
+                    "{} is not a valid runner name: expected 1 to 63 letters, digits, _ and -",
                     quoted(&entry.key)
                 )));
             }
@@ -182,12 +182,12 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
 
 /// A folder in one of the volumes, as beams see it.
 fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
-    let text = c.text("one of `volumes`, as beams see it", limits::PATH_MAX)?;
+    let text = c.text("the mount path of a volume in `volumes`", limits::PATH_MAX)?;
     let place = volumes::place(text).map_err(|why| c.error(why))?;
     match spec.writable_volumes().any(|at| at == place) {
         true => Ok(place),
         false => Err(c.error(format!(
-            "{} is none of `volumes` that beams can write in, and what they write elsewhere goes with them: add it there",
+            "{} is not a writable volume, so checkpoints would be lost when a beam exits: add it to `volumes`",
             quoted(text)
         ))),
     }
@@ -196,9 +196,9 @@ fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
 /// What `repeat` needs of the rest of the file.
 fn can_repeat(top: &Cursor<'_>, work: &SweepWork) -> Result<(), SpecError> {
     match top.get("repeat") {
-        Some(c) if work.own_parameters().iter().any(|name| name == crate::SEED) => Err(c.error("it gives each beam a `seed`, and the space has one too: leave out one of them")),
+        Some(c) if work.own_parameters().iter().any(|name| name == crate::SEED) => Err(c.error("`repeat` sets `seed` for each beam, but the space also defines it: remove one of them")),
         Some(c) if work.learns() || work.early_stop.is_some() => Err(c.error(
-            "a search that learns and a rule in `early_stop` judge single beams: search first, then repeat the best points in a `list`",
+            "`repeat` cannot be combined with an adaptive search or an `early_stop` rule, which compare single beams: search first, then repeat the best points in a `list`",
         )),
         _ => Ok(()),
     }
@@ -213,17 +213,19 @@ fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result
         Method::Grid | Method::Random(_) => return Ok(()),
         _ if draft.work.objective.is_none() => "an `objective` to learn from",
         _ if draft.work.space.is_empty() => "a `space`",
-        _ if draft.runners.len() > 1 => "one runner: make the choice between them a parameter",
+        _ if draft.runners.len() > 1 => {
+            "a single runner: select the program with a parameter instead"
+        }
         Method::Bayes(points) => {
             // Points that begin together learn nothing from each other.
             spec.concurrency.get_or_insert((points / 8).clamp(4, 64));
             return Ok(());
         }
         _ if draft.work.early_stop.is_some() => {
-            "no rule in `early_stop`: it decides itself which beams go on"
+            "to decide which beams continue: remove the `early_stop` rule"
         }
         Method::Population(_) if spec.checkpoints.is_none() => {
-            "`checkpoints`, from which each generation goes on"
+            "`checkpoints`, so that each generation can resume from the previous one"
         }
         Method::Hyperband(_) | Method::Population(_) => return Ok(()),
     };
@@ -232,9 +234,9 @@ fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result
 
 /// A field of the results: a name without control characters.
 fn metric(c: &Cursor<'_>) -> Result<String, SpecError> {
-    let text = c.text("the name of a field of the result", 128)?;
+    let text = c.text("the name of a result field", 128)?;
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(c.error("expected the name of a field of the result"));
+        return Err(c.error("expected the name of a result field"));
     }
     Ok(text.to_owned())
 }
@@ -266,7 +268,7 @@ fn early_stop(
         (None, Some(h)) => Some(EarlyStop::Hyperband(halving(&h, objective)?)),
         (None, None) => None,
         (Some(_), Some(h)) => {
-            return Err(h.error("halving together with hyperband: expected one of them"));
+            return Err(h.error("halving and hyperband cannot be combined"));
         }
     };
     let after = c.get("after").map(|after| after.duration()).transpose()?;
@@ -295,7 +297,7 @@ fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<Halving, Spe
             Some(o) => o.direction,
             None => {
                 return Err(h.error(format!(
-                    "{} is not what the objective names, so say which way is better: direction: minimize, or direction: maximize",
+                    "{} is not the objective's metric, so it needs direction: minimize or direction: maximize",
                     quoted(&metric)
                 )));
             }

@@ -1,4 +1,4 @@
-//! `volumes`: folders and files of the machine that tasks see.
+//! Decodes `volumes` and validates mount paths.
 
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
@@ -25,7 +25,7 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVol
     };
     let mut out: Vec<VolumeSpec> = Vec::new();
     let mut names = Vec::new();
-    for item in list.items("a list of folders", limits::VOLUMES_MAX)? {
+    for item in list.items("a list of directories", limits::VOLUMES_MAX)? {
         let mut volume = volume(&item)?;
         // `train/images` and `test/images` keep their paths.
         let same_name = names.iter().position(|name| *name == volume.at);
@@ -38,7 +38,7 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVol
         }
         out.push(volume);
     }
-    let items = list.items("a list of folders", limits::VOLUMES_MAX)?;
+    let items = list.items("a list of directories", limits::VOLUMES_MAX)?;
     for (n, (item, volume)) in items.zip(&out).enumerate() {
         let inside = |a: &str, b: &str| a == b || a.starts_with(&format!("{b}/"));
         if let Some(other) = out[..n]
@@ -46,7 +46,7 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVol
             .find(|v| inside(&v.at, &volume.at) || inside(&volume.at, &v.at))
         {
             let message = format!(
-                "{} and {} are in each other: give one of them another place, as in `{}:other`",
+                "the mount paths {} and {} overlap: mount one elsewhere, as in `{}:other`",
                 volume.at, other.at, volume.path
             );
             return Err(item.error(message));
@@ -54,7 +54,7 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVol
     }
     let (mut by_path, mut by_name) = (Vec::new(), Vec::new());
     for (item, volume) in list
-        .items("a list of folders", limits::VOLUMES_MAX)?
+        .items("a list of directories", limits::VOLUMES_MAX)?
         .zip(out)
     {
         match item.get("name") {
@@ -118,7 +118,10 @@ fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {
         (path, at.transpose()?, read_only.unwrap_or(false))
     };
     if path.is_empty() || path.len() > limits::PATH_MAX || path.contains('\0') {
-        return Err(c.error(format!("{} is no path: expected {TABLE}", quoted(path))));
+        return Err(c.error(format!(
+            "{} is not a valid path: expected {TABLE}",
+            quoted(path)
+        )));
     }
     if c.request && !is_named && !path.starts_with('/') {
         return Err(c.error(format!(
@@ -143,7 +146,7 @@ fn name_of(path: &str) -> &str {
 pub(super) fn place(at: &str) -> Result<String, String> {
     if let Some(rest) = at.strip_prefix("~/") {
         return Err(format!(
-            "expected the whole path: /work/{rest} in a job, /root/{rest} in a sandbox"
+            "expected an absolute path: /work/{rest} in a job, /root/{rest} in a sandbox"
         ));
     }
     let whole = match at.starts_with('/') {
@@ -160,18 +163,18 @@ pub(super) fn place(at: &str) -> Result<String, String> {
         || at.len() > limits::PATH_MAX;
     if place == TASK_DIR {
         return Err(format!(
-            "it cannot be {TASK_DIR} itself, which each task has for its own: show it under a name, such as `.:project`, and begin with `cd project`"
+            "cannot mount over {TASK_DIR}, the task's working directory: use a subdirectory, as in `.:project`, and start the command with `cd project`"
         ));
     }
     if bad || parts.is_empty() {
         return Err(format!(
-            "tasks cannot see it at {}: expected a path such as data or /data in `at`",
+            "cannot mount a volume at {}: expected a path such as data or /data in `at`",
             quoted(at)
         ));
     }
     if ONLY_IN_PARTS.contains(&place.as_str()) {
         return Err(format!(
-            "tasks have their own {place}: show what they need of it, such as {place}/NAME"
+            "tasks have their own {place}: mount only the part they need, such as {place}/NAME"
         ));
     }
     let taken = TAKEN.iter().find(|taken| {
@@ -182,10 +185,10 @@ pub(super) fn place(at: &str) -> Result<String, String> {
     });
     match taken.filter(|_| !OF_PEOPLE.iter().any(|own| place.starts_with(own))) {
         Some(&"/dev") => Err(format!(
-            "{place} is in /dev, and sandboxes have no devices of the machine but `resources: {{gpu}}` and the `devices` that a node offers; `isolation: none` has them"
+            "{place} is in /dev, which cannot be mounted: request devices with `resources: {{gpu}}` or `devices`, or use `isolation: none`"
         )),
         Some(taken) => Err(format!(
-            "{place} is in {taken}, where tasks have something else"
+            "{place} is in {taken}, which is reserved inside the sandbox"
         )),
         None => Ok(place),
     }
@@ -230,6 +233,6 @@ mod tests {
             assert!(place(at).is_ok(), "{at}");
         }
         let why = seen("[data, 'x:data/y']").unwrap_err();
-        assert!(why.contains("in each other"), "{why}");
+        assert!(why.contains("overlap"), "{why}");
     }
 }

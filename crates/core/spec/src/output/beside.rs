@@ -1,4 +1,5 @@
-//! An object with a metric that stands beside other text. It does not count, as it may be a baseline's; and it may be the final score.
+//! Detects a metric object that shares a line with other text. It is not counted, because it could be either a baseline
+//! or the final score.
 
 use super::find::{SHOWN, begins_object, last_with};
 use super::object;

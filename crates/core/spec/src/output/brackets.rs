@@ -1,4 +1,4 @@
-//! Where JSON begins of which the end is known, however it is spread over lines.
+//! Scans backwards from the end of a JSON value to its opening bracket, across lines.
 
 /// So much that looks like JSON up to the first byte is the end of something longer.
 const LONG: usize = 4_096;

@@ -1,4 +1,4 @@
-//! Finds the last object that a program has printed, among all else: over a progress bar, on several lines, before a long log.
+//! Finds the last object in a program's output, even if it follows a progress bar, spans lines or precedes a long log.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,9 @@ use crate::values::{get, lifted, values};
 const WALKS: usize = 8;
 /// Most of a line that is shown to people.
 pub(super) const SHOWN: usize = 60;
-const A_LIST: &str = "it is a list; print it inside of an object";
-const BEHIND_TEXT: &str = "text stands before its first brace; begin it on a line of its own";
+const A_LIST: &str = "it is a list; wrap it in an object";
+const BEHIND_TEXT: &str =
+    "there is text before the opening brace; print the object on its own line";
 
 /// What an output ends with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,11 +42,11 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     let taken = |found: Object, very_last: Option<Result<Object, String>>| {
         let passed_over = match very_last {
             Some(Ok(last)) if last.text != found.text => Some(format!(
-                "the last object is Python's, and JSON comes first: {}",
+                "the last object is a Python dict, and JSON takes precedence: {}",
                 &last.text[..last.text.floor_char_boundary(SHOWN)]
             )),
             Some(Err(why)) => Some(format!(
-                "the last line that looks like an object is none: {why}"
+                "the last line that looks like an object is not valid: {why}"
             )),
             _ => None,
         };
@@ -77,7 +78,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     match (python, broken) {
         (Some(found), _) => taken(found, very_last),
         (None, Some(line)) => Last::Broken(line),
-        (None, None) if ends_unclosed(output) => Last::Broken("it ends too early".to_owned()),
+        (None, None) if ends_unclosed(output) => Last::Broken("it is incomplete".to_owned()),
         (None, None) => Last::None,
     }
 }
@@ -396,11 +397,11 @@ fn shown(text: &str, at: usize) -> String {
     let rest = text.get(at..).unwrap_or_default();
     let some: String = rest.chars().take(SHOWN).collect();
     match some.is_empty() {
-        true => "it ends too early".to_owned(),
+        true => "it is incomplete".to_owned(),
         false if text.starts_with("{'") => {
-            format!("it cannot be read from: {some}; print it with json.dumps(…, default=str)")
+            format!("invalid syntax at: {some}; print it with json.dumps(…, default=str)")
         }
-        false => format!("it cannot be read from: {some}"),
+        false => format!("invalid syntax at: {some}"),
     }
 }
 
@@ -604,7 +605,7 @@ mod tests {
     fn what_looks_like_one_is_told() {
         assert_eq!(
             last_object(b"{acc: 0.9}\n"),
-            Last::Broken("it cannot be read from: acc: 0.9}".into())
+            Last::Broken("invalid syntax at: acc: 0.9}".into())
         );
         assert_eq!(last_object(b"nothing\n}\n"), Last::None);
         assert_eq!(last_object(b""), Last::None);

@@ -1,4 +1,4 @@
-//! A metric in what a task prints while it runs.
+//! Extracts a metric from a running task's output.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! What tasks say on standard output: the result in the last object, and metrics while they run. Pure; the worker feeds it bytes.
+//! Extracts results and metrics from the standard output that the worker passes in.
 
 mod beside;
 mod brackets;

@@ -1,5 +1,5 @@
-//! Reads an object as programs print one: JSON, with the `NaN` and `Infinity` that Python writes into it, and the text of a dictionary of
-//! Python, with its quotes and the wrappers of numpy and PyTorch. Gives JSON; numbers keep their digits.
+//! Converts a printed object to JSON, preserving the digits of numbers. Accepts JSON with `NaN` and `Infinity`, and
+//! Python dicts with NumPy and PyTorch wrappers.
 
 /// Deepest nesting.
 const DEPTH_MAX: u32 = 100;

@@ -1,4 +1,4 @@
-//! The next point of a search that learns, from what was chosen before and what came of it.
+//! Chooses the next point of an adaptive search from earlier points and their results.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Parameters that only some points have: `momentum` with `sgd`.
+//! Conditional parameters, such as a `momentum` that applies only to `sgd`.
 
 use serde::{Deserialize, Serialize};
 

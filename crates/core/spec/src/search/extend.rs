@@ -1,4 +1,4 @@
-//! A sweep with more in it. Every task that it has keeps its number and its point; what is new comes after them.
+//! Extends a sweep. Existing tasks keep their indexes and points; new tasks are appended.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub enum Keep {
     OnlyItsOwn,
 }
 
-const NO_SWEEP: &str = "it is no sweep";
+const NO_SWEEP: &str = "the job is not a sweep";
 
 impl JobSpec {
     /// How often it was extended, or got other limits.
@@ -83,7 +83,7 @@ impl JobSpec {
                 && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
                 return Err(format!(
-                    "the file lacks the point {point} (`prismctl sweep extend` goes on all the same)"
+                    "the file no longer includes the point {point} (use `prismctl sweep extend` to continue anyway)"
                 ));
             }
             listing.merge(theirs.points)?;
@@ -139,7 +139,7 @@ impl JobSpec {
                 old.early_stop == new.early_stop && time(self) == time(file),
             ),
             (
-                "aggregate, which can be changed but not taken out (`aggregate: \"true\"` does nothing)",
+                "aggregate, which can be changed but not removed (use `aggregate: \"true\"` as a no-op)",
                 old.aggregate.is_none() || new.aggregate.is_some(),
             ),
         ];
@@ -305,21 +305,23 @@ fn same_search(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), Strin
     let has_list = listed.iter().all(|point| lists.contains(point)) || keep == Keep::Others;
     let fixed = match (&was.method, &is.method) {
         (Method::Hyperband(_), Method::Hyperband(_)) => {
-            "`resource`, `min`, `max` or `factor` than its Hyperband, of which only `passes` can grow"
+            "Hyperband `resource`, `min`, `max` or `factor`, but only `passes` can be increased"
         }
         (Method::Population(_), Method::Population(_)) => {
-            "`size` than its population, of which only `generations` can grow"
+            "population `size`, but only `generations` can be increased"
         }
         _ => "",
     };
     if !same && !fixed.is_empty() {
-        return Err(format!("the file has another {fixed}"));
+        return Err(format!("the file has a different {fixed}"));
     }
     if same && (!has_list || old.has_stages() && listed != lists) {
-        return Err("the file has another search: its `list` is not that of the sweep".to_owned());
+        return Err(
+            "the file has a different search: its `list` does not match the sweep's".to_owned(),
+        );
     }
     if !same {
-        return Err("the file has another search: one that learns goes on only from itself; as a new sweep it can begin with the best points so far in its `list`".to_owned());
+        return Err("the file has a different search: an adaptive search cannot be combined with another method; start a new sweep with the best points so far in its `list`".to_owned());
     }
     Ok(())
 }
@@ -330,7 +332,7 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
     let (was, is) = (plan_of(old), plan_of(new));
     if is.point_count() < was.point_count() - was.added {
         return Err(format!(
-            "its search counts the {} beams that the sweep has, and asks for fewer",
+            "the search size includes the sweep's {} existing beams, but the file asks for fewer",
             was.point_count()
         ));
     }
@@ -376,15 +378,17 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
         .or_else(|| new.space.iter().find(|one| !fits(one)));
     let why = match other {
         _ if keep == Keep::Others => return Ok(()),
-        Some((name, _)) => format!("the file's space lacks earlier points, by its {name}"),
-        None if was.seed != is.seed => "the file has another seed".to_owned(),
+        Some((name, _)) => {
+            format!("the file's space excludes earlier points because {name} changed")
+        }
+        None if was.seed != is.seed => "the file has a different seed".to_owned(),
         None if old.space != new.space && is.point_count() <= was.point_count() => {
-            "the file has a wider space and no more points to search it with".to_owned()
+            "the file widens the space but adds no points to the search".to_owned()
         }
         None => return Ok(()),
     };
     Err(format!(
-        "{why} (`prismctl sweep extend` with a larger search goes on all the same)"
+        "{why} (use `prismctl sweep extend` with a larger search to continue anyway)"
     ))
 }
 

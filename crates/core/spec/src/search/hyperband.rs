@@ -1,7 +1,6 @@
-//! Hyperband (L. Li et al., "Hyperband: A Novel Bandit-Based Approach to Hyperparameter Optimization", JMLR 2018).
-//!
-//! Each bracket tries points with some of a resource, and the best `1/factor` of them again with `factor` times as much. The brackets run
-//! side by side: a stage is the next rung of all of them, and begins when the one before is over.
+//! Hyperband (L. Li et al., "Hyperband: A Novel Bandit-Based Approach to Hyperparameter Optimization", JMLR 2018). Each
+//! bracket reruns its best `1/factor` of points with `factor` times the resource. Brackets run concurrently: a stage is
+//! the next rung of every bracket, and starts when the previous stage finishes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! All points of a search that does not learn, each once.
+//! Lists the distinct points of a non-adaptive search.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl Listing {
         self.bytes += point.len();
         if self.points.len() >= PLANNED_MAX || self.bytes > PLANNED_BYTES_MAX {
             return Err(format!(
-                "too many points: with a list, conditions, log_range or an extension a sweep has at most {PLANNED_MAX}, of {} MiB together",
+                "too many points: a sweep that is extended or uses a list, conditions or log_range can have at most {PLANNED_MAX} points, totalling {} MiB",
                 PLANNED_BYTES_MAX >> 20
             ));
         }
@@ -91,7 +91,7 @@ impl Plan {
         if self.method.learns() && self.point_count() > LEARNED_MAX {
             let beams = self.point_count();
             return Err(format!(
-                "{beams} beams; a search that learns has at most {LEARNED_MAX}"
+                "{beams} beams; an adaptive search can have at most {LEARNED_MAX}"
             ));
         }
         let mut listing = Listing::default();

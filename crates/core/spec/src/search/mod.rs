@@ -1,5 +1,5 @@
-//! Searches whose points do not follow from their number: lists, spaces with conditions, searches that learn, and sweeps that were
-//! extended. Pure; the leader asks for a point when it places a beam, and keeps the answer.
+//! Searches whose points cannot be computed from an index: lists, conditional spaces, adaptive searches and extended
+//! sweeps. The leader requests a point when it schedules a beam and stores it.
 
 mod choose;
 mod conditions;

@@ -1,7 +1,6 @@
-//! Population based training (M. Jaderberg et al., "Population Based Training of Neural Networks", 2017).
-//!
-//! Each generation of each member is a beam. It goes on from its own checkpoint; the worst quarter, and those without a value, go on from
-//! that of one of the best quarter, with its parameters changed a little.
+//! Population based training (M. Jaderberg et al., "Population Based Training of Neural Networks", 2017). Each
+//! generation of a member is a beam that resumes from its checkpoint. The worst quarter and members without a value
+//! instead copy a member of the best quarter and mutate its parameters.
 
 use serde::{Deserialize, Serialize};
 

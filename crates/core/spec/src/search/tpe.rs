@@ -1,8 +1,6 @@
-//! Bayesian search by a tree-structured Parzen estimator (J. Bergstra et al., "Algorithms for Hyper-Parameter Optimization", NIPS 2011),
-//! with kernels over whole points, so that parameters which go together are learnt together.
-//!
-//! Candidates are drawn around the best points; the one is taken that is likeliest among those against all others. Points that still
-//! run, failed or have no value count among the others, which keeps new ones away from them.
+//! Bayesian search with a multivariate tree-structured Parzen estimator (J. Bergstra et al., "Algorithms for
+//! Hyper-Parameter Optimization", NIPS 2011). Samples around the best points and picks the highest likelihood ratio
+//! against the rest. Running, failed and valueless points count among the rest, which steers new points away from them.
 
 use std::collections::BTreeSet;
 

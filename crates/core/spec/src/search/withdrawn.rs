@@ -1,5 +1,5 @@
-//! In Hyperband and in a population a point runs several times, each time for longer. One that then diverges or fails cannot win with what it
-//! had before.
+//! Disqualifies a Hyperband or population point that diverges or fails in a later stage, so that its earlier result
+//! cannot win.
 
 use std::collections::{BTreeMap, BTreeSet};
 

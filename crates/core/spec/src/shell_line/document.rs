@@ -1,4 +1,4 @@
-//! Here-documents in a line for the shell: the word after `<<`, and the text up to the line that is this word.
+//! Parses here-documents: the delimiter after `<<` and the body.
 
 /// A text for a program.
 #[derive(Debug, Default)]

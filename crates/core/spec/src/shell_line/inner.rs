@@ -1,4 +1,4 @@
-//! A line for another shell that stands in this one as a word, as in `bash -c "…"`: a value in it is read twice.
+//! Handles nested shell commands such as `bash -c "…"`, where a value is parsed twice.
 
 use super::place::{In, Place};
 

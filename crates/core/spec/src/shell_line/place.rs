@@ -1,4 +1,4 @@
-//! Follows a line for the shell as the shell reads it, to know how a value is to be written where it stands.
+//! Tracks the shell's parsing context to decide how to quote a value.
 
 use super::document::{Document, Read};
 use super::inner::{At, Inner};

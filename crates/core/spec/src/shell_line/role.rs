@@ -1,4 +1,4 @@
-//! Whether the word that is being written is one that the shell does not split: an assignment, the file of a redirection, what `case` looks at, or a part of `[[ ]]`.
+//! Detects words that the shell does not split: assignments, redirection targets, `case` subjects and `[[ ]]` operands.
 
 /// After these a command begins, or more is assigned.
 const BEFORE_ASSIGNMENT: &[&str] = &[

@@ -1,5 +1,5 @@
-//! Strict JSON (RFC 8259) with places, no repeated keys, and a bound on depth. Reads what clients send, so it must not
-//! grow with anything but the text.
+//! Strict JSON (RFC 8259) parser with source positions, unique keys and a depth limit. Input is untrusted, so cost must
+//! stay proportional to its size.
 
 use std::borrow::Cow;
 
@@ -22,7 +22,7 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, T
     let node = reader.value(0)?;
     reader.space();
     if reader.at < text.len() {
-        return reader.fail("something after the end of the JSON value");
+        return reader.fail("unexpected text after the end of the JSON value");
     }
     Ok(node)
 }
@@ -150,7 +150,7 @@ impl<'a> Reader<'a, '_> {
     fn found(&self) -> String {
         match self.text[self.at..].chars().next() {
             Some(c) => format!("found {c:?}"),
-            None => "found the end".to_owned(),
+            None => "found the end of the input".to_owned(),
         }
     }
 
@@ -311,9 +311,9 @@ impl<'a> Reader<'a, '_> {
                 }
                 Some(b'\\') => length += self.escape()?.len_utf8(),
                 Some(_) => {
-                    return self.fail("a control character in a string: write it as an escape");
+                    return self.fail("unescaped control character in a string");
                 }
-                None => return self.fail("a string without its closing quote"),
+                None => return self.fail("a string is missing its closing quote"),
             }
         }
     }
@@ -333,7 +333,7 @@ impl<'a> Reader<'a, '_> {
             Some(b'n') => '\n',
             Some(b'r') => '\r',
             Some(b't') => '\t',
-            _ => return self.fail("an unknown escape in a string"),
+            _ => return self.fail("unknown escape sequence in a string"),
         };
         self.at += 1;
         Ok(c)
@@ -343,12 +343,12 @@ impl<'a> Reader<'a, '_> {
         let high = self.four_digits()?;
         let code = if (0xd800..0xdc00).contains(&high) {
             if !self.text[self.at..].starts_with("\\u") {
-                return self.fail("half of a surrogate pair in a string");
+                return self.fail("incomplete surrogate pair in a string");
             }
             self.at += 2;
             let low = self.four_digits()?;
             if !(0xdc00..0xe000).contains(&low) {
-                return self.fail("half of a surrogate pair in a string");
+                return self.fail("incomplete surrogate pair in a string");
             }
             0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00)
         } else {
@@ -356,7 +356,7 @@ impl<'a> Reader<'a, '_> {
         };
         match char::from_u32(code) {
             Some(c) => Ok(c),
-            None => self.fail("half of a surrogate pair in a string"),
+            None => self.fail("incomplete surrogate pair in a string"),
         }
     }
 

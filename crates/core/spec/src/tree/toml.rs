@@ -1,4 +1,4 @@
-//! TOML, by its own parser; this only turns its spans into places and puts fields back into the order of the file.
+//! Converts parsed TOML to the document tree, restoring source positions and field order.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use crate::limits::{DEPTH_MAX, TOML_MAX};
 
 pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, Trouble> {
     if text.len() > TOML_MAX {
-        let message = format!("larger than {} MiB, the most for TOML", TOML_MAX >> 20);
+        let message = format!("larger than {} MiB, the limit for TOML", TOML_MAX >> 20);
         return Err((Place::default(), message));
     }
     let lines = Lines::new(text);
     let table = DeTable::parse(text).map_err(|e| match e.span() {
         Some(span) => (
             lines.place(span.start),
-            format!("not TOML: {}", e.message()),
+            format!("invalid TOML: {}", e.message()),
         ),
         // The one error without a place is that of the depth; the line with the most to nest is a good guess.
         None => (deepest_line(text), too_deep()),

@@ -1,6 +1,5 @@
-//! YAML 1.2 (core schema), from the events of its parser. One document, keys that are scalars, no repeated keys; aliases
-//! and merge keys (`<<`) are followed, and what they copy is counted, so that they cannot grow a small text into a large
-//! tree. Tags other than `!!str` are refused.
+//! Builds the document tree from one YAML 1.2 document (core schema) with unique scalar keys. Custom tags are rejected.
+//! Aliases and merge keys (`<<`) count towards the size limit, so a small input cannot expand into a large tree.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +22,7 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, T
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.map_err(|e| {
             let at = Place::new(e.marker().line(), e.marker().col() + 1);
-            tab(text, at).unwrap_or_else(|| (at, format!("not YAML: {}", e.info())))
+            tab(text, at).unwrap_or_else(|| (at, format!("invalid YAML: {}", e.info())))
         })?;
         builder.on(event, place(&span))?;
     }
@@ -42,7 +41,7 @@ fn tab(text: &str, at: Place) -> Option<Trouble> {
             .filter(|i| line[*i..].starts_with('\t'))
     };
     let (line, column) = near.into_iter().find_map(|(i, l)| Some((i, indent(l)?)))?;
-    let message = "not YAML: a tab in the indentation; indent with spaces";
+    let message = "invalid YAML: a tab in the indentation; indent with spaces";
     Some((Place::new(line + 1, column + 1), message.to_owned()))
 }
 
@@ -80,7 +79,7 @@ impl<'a> Builder<'a, '_> {
             Event::DocumentStart(..) => {
                 self.documents += 1;
                 if self.documents > 1 {
-                    let message = "a second document: expected one in each file";
+                    let message = "found a second document: expected one per file";
                     return Err((at, message.to_owned()));
                 }
                 Ok(())
@@ -127,7 +126,10 @@ impl<'a> Builder<'a, '_> {
 
     fn end(&mut self, at: Place) -> Result<(), Trouble> {
         let Some(open) = self.open.pop() else {
-            return Err((at, "not YAML: an end without a start".to_owned()));
+            return Err((
+                at,
+                "invalid YAML: unexpected end of a list or table".to_owned(),
+            ));
         };
         let value = match open.kind {
             Kind::List(items) => Value::List(items),
@@ -149,7 +151,10 @@ impl<'a> Builder<'a, '_> {
 
     fn alias(&mut self, anchor: usize, at: Place) -> Result<(), Trouble> {
         let Some(node) = self.anchors.get(&anchor) else {
-            return Err((at, "an alias inside of what it stands for".to_owned()));
+            return Err((
+                at,
+                "an alias cannot appear inside its own anchor".to_owned(),
+            ));
         };
         let size = weigh(node);
         if self.open.len() + size.depth > DEPTH_MAX {
@@ -157,7 +162,7 @@ impl<'a> Builder<'a, '_> {
         }
         self.budget
             .take(size.values, size.bytes)
-            .map_err(|m| (at, format!("aliases that stand for {m}")))?;
+            .map_err(|m| (at, format!("aliases expand to {m}")))?;
         let node = node.clone();
         self.add(node, 0)
     }
@@ -168,7 +173,7 @@ impl<'a> Builder<'a, '_> {
             let size = weigh(&node);
             self.budget
                 .take(size.values, size.bytes)
-                .map_err(|m| (node.at, format!("anchors that hold {m}")))?;
+                .map_err(|m| (node.at, format!("anchors contain {m}")))?;
             self.anchors.insert(anchor, node.clone());
         }
         let Some(open) = self.open.last_mut() else {
@@ -198,7 +203,7 @@ fn key_of<'a>(node: &Node<'a>) -> Result<Cow<'a, str>, Trouble> {
         Value::Null => Ok(Cow::Borrowed("null")),
         Value::List(_) | Value::Rows(_) | Value::Long(_) | Value::Table(_) => Err((
             node.at,
-            "a list or table as a key: expected a text".to_owned(),
+            "expected a string, found a list or table as a key".to_owned(),
         )),
     }
 }

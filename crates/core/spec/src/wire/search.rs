@@ -1,4 +1,4 @@
-//! The space and the search of a sweep in a request.
+//! Encodes a sweep's space and search for an API request.
 
 use serde_json::{Value, json};
 

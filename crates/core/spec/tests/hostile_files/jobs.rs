@@ -1,4 +1,4 @@
-//! Fields of jobs.
+//! Tests invalid job fields.
 
 use super::{Y, check};
 
@@ -62,7 +62,7 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "backoff: {initial: 10s, max: 1s}",
-        &["backoff.max", "shorter than the first wait"],
+        &["backoff.max", "shorter than the initial delay"],
     ),
     ("array: 0", &["s.yaml:3:8:", "array", "from 1 to 10000000"]),
     ("array: 10000001", &["from 1 to 10000000"]),
@@ -85,11 +85,8 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
         &["tasks[0].env.A", "found a list"],
     ),
     ("map: /etc/passwd", &["s.yaml:3:6:", "map", "is absolute"]),
-    ("map: ../../x", &["leaves its directory"]),
-    (
-        "map: {file: a, lines: [b]}",
-        &["map", "both file and lines"],
-    ),
+    ("map: ../../x", &["outside its directory"]),
+    ("map: {file: a, lines: [b]}", &["map", "file and lines"]),
     ("map: {lines: []}", &["map.lines", "at least one"]),
     ("map: {line: [a]}", &["did you mean \"lines\""]),
     (
@@ -109,17 +106,20 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "env: {1A: x}",
-        &["s.yaml:3:11:", "\"1A\" cannot be a variable"],
+        &["s.yaml:3:11:", "\"1A\" is not a valid variable name"],
     ),
-    ("env: {\"A=B\": x}", &["cannot be a variable"]),
-    ("env: {\"\": x}", &["cannot be a variable"]),
+    ("env: {\"A=B\": x}", &["is not a valid variable name"]),
+    ("env: {\"\": x}", &["is not a valid variable name"]),
     (
         "env: {PRISM_TASK_INDEX: 3}",
-        &["env.PRISM_TASK_INDEX", "set by prism itself"],
+        &["env.PRISM_TASK_INDEX", "reserved"],
     ),
     ("env: {A: {b: c}}", &["env.A", "found a table"]),
     ("files: train.py", &["files", "a list of files"]),
-    ("files: [../secrets]", &["files[0]", "leaves its directory"]),
+    (
+        "files: [../secrets]",
+        &["files[0]", "outside its directory"],
+    ),
     ("files: [/etc/shadow]", &["files[0]", "is absolute"]),
     ("files: [\"a\\nb\"]", &["files[0]", "control character"]),
     ("files: [{mode: 755}]", &["files[0]", "\"path\" is missing"]),
@@ -134,11 +134,11 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "files: [{path: a, content_base64: \"%%\"}]",
-        &["content_base64", "not base 64"],
+        &["content_base64", "invalid base64"],
     ),
     (
         "files: [{path: a, content: b, content_base64: Yg==}]",
-        &["both content"],
+        &["content and content_base64"],
     ),
     (
         "files: [{path: a, content: x}, {path: ./a, content: y}]",
@@ -193,7 +193,7 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ),
     ("after: [\"\"]", &["after[0]", "is not a name"]),
     ("after: {a: b}", &["after", "found a table"]),
-    ("labels: {\"a b\": c}", &["labels.a b", "cannot be a label"]),
+    ("labels: {\"a b\": c}", &["labels.a b", "not a valid label"]),
     ("labels: {a: [b]}", &["labels.a", "found a list"]),
 ];
 
@@ -209,9 +209,9 @@ const JOBS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "job: a\ncommand: []\n",
-        &["s.yaml:2:10:", "command", "an empty command"],
+        &["s.yaml:2:10:", "command", "command is empty"],
     ),
-    (Y, "job: a\ncommand: \"  \"\n", &["an empty command"]),
+    (Y, "job: a\ncommand: \"  \"\n", &["command is empty"]),
     (
         Y,
         "job: a\ncommand: [x, [y]]\n",
@@ -225,7 +225,7 @@ const JOBS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "job: a\nscript: {path: run, content: hello}\n",
-        &["script", "how to run \"run\" is not known"],
+        &["script", "how to run \"run\""],
     ),
     (
         Y,

@@ -1,4 +1,4 @@
-//! Spec files that are wrong, hostile or both: each gets an error that names its line and what was expected.
+//! Tests that invalid or hostile spec files produce errors with the line and the expected value.
 
 mod jobs;
 mod sweeps;
@@ -56,17 +56,21 @@ const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
         "job: a\n---\njob: b\n",
         &["s.yaml:2:", "second document"],
     ),
-    (Y, "job: [a\n", &["s.yaml:", "not YAML"]),
+    (Y, "job: [a\n", &["s.yaml:", "invalid YAML"]),
     (
         Y,
         "job: a\n\tarray: 2\n",
         &["s.yaml:2:1:", "a tab in the indentation"],
     ),
-    (Y, "job: \"a\ncommand: [x]\n", &["s.yaml:", "not YAML"]),
-    (Y, "%YAML 1.1\n---\njob: a\n", &["s.yaml:1:", "not YAML"]),
+    (Y, "job: \"a\ncommand: [x]\n", &["s.yaml:", "invalid YAML"]),
+    (
+        Y,
+        "%YAML 1.1\n---\njob: a\n",
+        &["s.yaml:1:", "invalid YAML"],
+    ),
     (Y, "job: !ruby/object:Gem a\n", &["s.yaml:1:", "tags"]),
     (Y, "job: a\nlabels: !!set {a, b}\n", &["s.yaml:2:", "tags"]),
-    (Y, "job: *nothing\n", &["s.yaml:1:", "not YAML"]),
+    (Y, "job: *nothing\n", &["s.yaml:1:", "invalid YAML"]),
     (
         Y,
         "job: a\njob: b\n",
@@ -82,13 +86,13 @@ const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "workload: web\n",
-        &["not supported in this version", "job:, sweep: and sandbox:"],
+        &["not supported in this version", "job:, sweep: or sandbox:"],
     ),
     (Y, "agent: a\n", &["not supported in this version"]),
     (
         Y,
         "jbo: a\ncommand: [x]\n",
-        &["expected job:", "did \"jbo\" mean \"job\"?"],
+        &["expected job:", "should \"jbo\" be \"job\"?"],
     ),
     (
         Y,
@@ -130,12 +134,12 @@ const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
     (
         "s.toml",
         "job = \"a\"\narray = \n",
-        &["s.toml:2:", "not TOML"],
+        &["s.toml:2:", "invalid TOML"],
     ),
     (
         "s.toml",
         "job = \"a\"\njob = \"b\"\n",
-        &["s.toml:2:", "not TOML", "duplicate"],
+        &["s.toml:2:", "invalid TOML", "duplicate"],
     ),
     (
         "s.toml",
@@ -154,7 +158,10 @@ fn bytes_that_are_no_text() {
     let not_utf8 = refusal(Y, b"job: a\nenv: \xff\xfe\n");
     assert!(not_utf8.starts_with("s.yaml:2:6: not UTF-8"), "{not_utf8}");
     let nul = refusal(Y, b"job: a\narray: 2\0\n");
-    assert!(nul.starts_with("s.yaml:2:9: a NUL byte"), "{nul}");
+    assert!(
+        nul.starts_with("s.yaml:2:9: expected text, found a NUL byte"),
+        "{nul}"
+    );
     for text in [
         "job: a\ncommand: [\"a\\0b\"]\n",
         "job: a\nenv: {A: \"x\\0\"}\n",
@@ -271,13 +278,16 @@ fn amounts_beyond_the_limits() {
         let message = refusal(Y, text.as_bytes());
         assert!(message.contains(&format!(": {field}: ")), "{message}");
         assert!(
-            message.contains("at most") || message.contains("too long"),
+            message.contains("the limit is") || message.contains("too long"),
             "{message}"
         );
     }
     let env: String = (0..300).map(|i| format!("  A{i}: x\n")).collect();
     let message = refusal(Y, format!("job: a\ncommand: [x]\nenv:\n{env}").as_bytes());
-    assert!(message.contains("300 variables; at most 256"), "{message}");
+    assert!(
+        message.contains("300 variables; the limit is 256"),
+        "{message}"
+    );
     let file = "x".repeat(9 << 20);
     let text = format!("job: a\ncommand: [x]\nfiles: [{{path: a, content: {file}}}]\n");
     assert!(parse_file(Y, text.as_bytes()).is_ok());

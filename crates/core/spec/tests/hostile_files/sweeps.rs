@@ -1,4 +1,4 @@
-//! Fields of sweeps, and of sandboxes.
+//! Tests invalid sweep and sandbox fields.
 
 use super::{Y, check};
 
@@ -17,24 +17,24 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
         "space: [a]",
         &["space", "a table of parameters", "found a list"],
     ),
-    ("space: {1x: [1]}", &["space.1x", "cannot name a parameter"]),
-    ("space: {a+b: [1]}", &["cannot name a parameter"]),
+    ("space: {1x: [1]}", &["space.1x", "not a valid parameter"]),
+    ("space: {a+b: [1]}", &["not a valid parameter"]),
     (
         "space: {lr: [1], LR: [2]}",
         &["space.LR", "differs from lr only by case"],
     ),
     (
         "space: {y: {choice: [1], when: {x: 0}}}\nsearch: {list: [{x: 0.0}]}",
-        &["write both alike"],
+        &["the same way in both"],
     ),
-    ("space: {x: []}", &["space.x", "nothing to choose from"]),
+    ("space: {x: []}", &["space.x", "at least one value"]),
     (
         "space: {x: {log_range: [1, 9]}}",
         &["log_range", "steps: N"],
     ),
     (
         "space: {x: {uniform: [0, 1], step: 1e-9}}",
-        &["space.x.step", "from 1 to 10000"],
+        &["space.x.step", "1 to 10000"],
     ),
     (
         "space: {x: {}}",
@@ -65,7 +65,7 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ("space: {x: {range: [1]}}", &["space.x.range", "[from, to]"]),
     (
         "space: {x: {range: [5, 1]}}",
-        &["space.x.range", "the lower one first"],
+        &["space.x.range", "the lower bound first"],
     ),
     (
         "space: {x: {range: [1, 5, 0]}}",
@@ -77,15 +77,15 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "space: {x: {range: [1, 2, 3, 4]}}",
-        &["4 entries; at most 3"],
+        &["4 entries; the limit is 3"],
     ),
     (
         "space: {x: {range: [1, 2], steps: 3}}",
-        &["space.x.steps", "uniform and log_uniform only"],
+        &["space.x.steps", "steps requires uniform"],
     ),
     (
         "space: {x: {uniform: [1, 1]}}",
-        &["space.x.uniform", "the lower one first"],
+        &["space.x.uniform", "the lower bound first"],
     ),
     (
         "space: {x: {uniform: [0, .inf]}}",
@@ -105,19 +105,19 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "space: {x: {uniform: [0, 1]}}",
-        &["a grid over x", "steps: N", "search: {random: N"],
+        &["continuous parameter x", "steps: N", "search: {random: N"],
     ),
     (
         "space: {x: {uniform: [0, 1]}}\nsearch: grid",
-        &["s.yaml:4:9:", "search", "a grid over x"],
+        &["s.yaml:4:9:", "search", "continuous parameter x"],
     ),
     (
         "space: {x: {range: [1, 2000000]}}",
-        &["a grid of 2000000 points; at most 1000000"],
+        &["2000000 points; the limit is 1000000"],
     ),
     (
         "space: {x: {range: [0, 9007199254740992]}, y: {range: [0, 9007199254740992]}}",
-        &["at most 1000000"],
+        &["the limit is 1000000"],
     ),
     (
         "search: gird",
@@ -153,7 +153,7 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "objective: {maximize: \"\"}",
-        &["objective.maximize", "name of a field"],
+        &["objective.maximize", "name of a result field"],
     ),
     (
         "early_stop: {halving: {rounds: 3}}",
@@ -178,9 +178,9 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "runners: {a: {command: [x]}}",
-        &["runners", "together with command or script"],
+        &["runners", "combined with command or script"],
     ),
-    ("aggregate: []", &["aggregate", "an empty command"]),
+    ("aggregate: []", &["aggregate", "command is empty"]),
     (
         "aggregate: {}",
         &["aggregate", "expected a command or a script"],
@@ -191,11 +191,11 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
     ),
     (
         "files: [{path: params.json, content: x}]",
-        &["params.json is written by prism itself"],
+        &["params.json is reserved"],
     ),
     (
         "aggregate: {command: [x], files: [{path: results.json, content: x}]}",
-        &["results.json is written by prism"],
+        &["results.json is reserved"],
     ),
     ("array: 3", &["unknown field \"array\""]),
 ];
@@ -205,7 +205,7 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "sweep: a\nrunners: {}\n",
-        &["runners", "0 runners; from 1"],
+        &["runners", "0 runners; expected 1"],
     ),
     (
         Y,
@@ -215,7 +215,7 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "sweep: a\nrunners: {\"a b\": {command: [x]}}\n",
-        &["cannot name a runner"],
+        &["not a valid runner"],
     ),
     (
         Y,
@@ -239,12 +239,12 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
     (
         Y,
         "sweep: a\ncommand: [x]\nspace: {p: {range: [1, 1000000]}}\nrunners: {}\n",
-        &["together with command"],
+        &["combined with command"],
     ),
     (
         Y,
         "sweep: a\nspace: {p: {range: [1, 1000000]}}\nrunners: {a: {command: [x]}, b: {command: [x]}, c: {command: [x]}, d: {command: [x]}, e: {command: [x]}, f: {command: [x]}, g: {command: [x]}, h: {command: [x]}, i: {command: [x]}, j: {command: [x]}}\n",
-        &["1000000 points for each of 10 runners; at most 10000000"],
+        &["1000000 points for each of 10 runners; a sweep can have at most 10000000"],
     ),
 ];
 
@@ -252,7 +252,7 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
 fn fields_of_sandboxes() {
     check(&[
         (Y, "sandbox: Box\n", &["sandbox", "is not a name"]),
-        (Y, "sandbox: a\nname: b\n", &["named twice"]),
+        (Y, "sandbox: a\nname: b\n", &["set twice"]),
         (
             Y,
             "sandbox: a\nsnapshot: ../x\n",

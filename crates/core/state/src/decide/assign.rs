@@ -1,4 +1,5 @@
-//! Carries out a plan. The planner saw an older state, so every part is checked again, and what does not hold is dropped.
+//! Applies a scheduling plan. The scheduler saw an older state, so each placement is checked again and dropped if
+//! invalid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ fn mark_running(d: &mut Draft<'_>, p: &Placement) {
         let record = job.record_mut();
         record.state = JobState::Running;
         record.started.get_or_insert(now);
-        let message = "its first tasks are placed".to_owned();
+        let message = "first tasks scheduled".to_owned();
         d.event("job.running", Subject::Job(p.job), None, message);
     }
 }
@@ -148,7 +149,7 @@ pub(super) fn put_sandbox(
     node_id: NodeId,
 ) -> Result<(), String> {
     let (id, spec) = (sandbox.id, &sandbox.spec);
-    let node = open_node(d, node_id).ok_or("is away, cordoned or drained")?;
+    let node = open_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
     if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox)
         .or_else(|| crate::lacks_attached(&node.record, &spec.attached))
     {
@@ -159,7 +160,7 @@ pub(super) fn put_sandbox(
         let what = if reserved.gpu > node.record.capacity.gpu {
             "free gpu"
         } else {
-            "room"
+            "capacity"
         };
         return Err(format!("has no {what} for it"));
     }
@@ -168,7 +169,7 @@ pub(super) fn put_sandbox(
     more.disk.0 -= d.state.sandbox(id).map_or(0, |known| known.kept_disk().0);
     if !d.quota_holds(&spec.namespace, &more) {
         return Err(format!(
-            "may not take it, as the quota of namespace {} is used up",
+            "cannot run it because the quota of namespace {} is exhausted",
             spec.namespace
         ));
     }
@@ -180,7 +181,7 @@ pub(super) fn put_sandbox(
         ..sandbox.clone()
     }));
     d.actions.push(Action::StartSandbox { node: node_id, id });
-    let message = format!("placed on {}", node.record.name);
+    let message = format!("scheduled on {}", node.record.name);
     d.event(
         "sandbox.placed",
         Subject::Sandbox(id),

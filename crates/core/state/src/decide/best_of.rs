@@ -1,4 +1,5 @@
-//! Puts the best of sweeps into a job that runs after them: once, when it waits no more, so that all its tasks have the same.
+//! Substitutes a sweep's best values into a dependent job. This happens once, when the job is unblocked, so all its
+//! tasks get the same values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub(super) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rej
     let invalid = |why: String| Rejection::new(Reason::Invalid, why);
     if let Some(of) = spec.best_ref_in_space().filter(|_| !spec.after.is_empty()) {
         return Err(invalid(format!(
-            "{of} stands in the space, where it gets no value; write it in the command or in env"
+            "{of} is not substituted in the space; use it in the command or in env"
         )));
     }
     for of in spec.best_refs() {

@@ -1,4 +1,4 @@
-//! The time of day moves. Deadlines are stored as times of day, so they move with it; what has happened keeps the time that it was given.
+//! Handles system clock jumps by shifting stored deadlines. Past timestamps are unchanged.
 
 use prism_types::{Millis, Reason, TimeMs};
 
@@ -73,7 +73,7 @@ pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
     let way = if by < 0 { "back" } else { "forward" };
     let far = Millis((by.unsigned_abs() + 500) / 1_000 * 1_000);
     let message = format!(
-        "the time of day went {way} by {far}; what has a time limit keeps what was left of it"
+        "the system clock jumped {way} by {far}; deadlines were adjusted to keep their remaining time"
     );
     d.event("cluster.clock_stepped", Subject::Cluster, None, message);
     Reply::Ok

@@ -1,4 +1,4 @@
-//! The best of a search whose points run again for longer: not one that is [withdrawn](prism_spec::SweepWork::withdrawn).
+//! Selects the best beam of a multi-stage search, excluding [disqualified](prism_spec::SweepWork::withdrawn) points.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
-//! A decision in the making: the state as it is, with this decision's own writes laid over it.
-//!
-//! Every family of commands writes through a draft; `finish` settles the jobs it touched and lists the changes. Costs what
-//! was touched, never the size of a job or the number of nodes.
+//! Overlays a decision's pending writes on the state. `finish` updates the affected jobs and returns the changes. Cost
+//! depends on the records touched, not on job or cluster size.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

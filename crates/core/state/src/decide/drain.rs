@@ -1,8 +1,5 @@
-//! Draining: a node is emptied before it is taken away. Nothing new comes, what has not started goes back at once, what runs may end by
-//! itself until a deadline and is stopped and run elsewhere then.
-//!
-//! The same order as Nomad's `node drain` with its deadline (batch work is left to finish); nothing is ever started elsewhere before the
-//! node has said that it is over here.
+//! Drains a node, like Nomad's `node drain`: unstarted tasks are requeued at once, and running work may continue until
+//! the deadline. A task is rescheduled only after the node confirms that it stopped.
 
 use prism_types::{Millis, NodeId, Reason, Rejection, TaskRef, TimeMs};
 
@@ -37,10 +34,13 @@ pub(super) fn begin(
             d.actions.push(Action::Recall { node, job });
         }
         let until = match limit {
-            Some(limit) => format!("what runs may go on for {limit}"),
-            None => "what runs may go on until it ends".to_owned(),
+            Some(limit) => format!("running work may continue for {limit}"),
+            None => "running work may continue until it finishes".to_owned(),
         };
-        let message = format!("node {} takes nothing new; {until}", node.record.name);
+        let message = format!(
+            "node {} is draining and accepts no new work; {until}",
+            node.record.name
+        );
         d.event("node.draining", Subject::Node(id), None, message);
     }
     Ok(Reply::Ok)
@@ -73,7 +73,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
             continue;
         }
         if is_empty(node) {
-            let message = format!("node {} is empty, and can be taken away", node.record.name);
+            let message = format!("node {} is drained and can be removed", node.record.name);
             go_on(d, node, Phase::Done, "node.drained", message);
         } else {
             stop(d, node);
@@ -96,7 +96,7 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
         }
     }
     let message = format!(
-        "node {} is out of time; its last {} tasks are run elsewhere, its {} sandboxes end",
+        "node {} reached its drain deadline; {} tasks will be rescheduled and {} sandboxes stopped",
         node.record.name,
         tasks.len(),
         node.sandboxes.len()

@@ -1,4 +1,4 @@
-//! Carries out the rule for keeping ([`crate::Limits`]): in each namespace what ended first goes first.
+//! Enforces the retention policy, removing the earliest finished jobs in each namespace first.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
@@ -33,7 +33,7 @@ pub(super) fn set_default(d: &mut Draft<'_>, said: Retention) -> Reply {
         d.changes.push(Change::Retention(new));
     }
     if rule != old.rule {
-        let message = format!("finished work is kept: {}", words(rule));
+        let message = format!("retention of finished work changed: {}", words(rule));
         d.event("cluster.retention", Subject::Cluster, None, message);
     }
     Reply::Ok
@@ -46,7 +46,7 @@ pub(super) fn set(d: &mut Draft<'_>, name: &Name, rule: Retention) -> Result<Rep
         .find_namespace(name.as_str(), &Sight::everything())?;
     if old.retention != rule {
         let (new, before) = (words(rule), words(old.retention));
-        let message = format!("namespace {name} keeps finished work: {new}; before: {before}");
+        let message = format!("retention in namespace {name} changed: {new}; previously: {before}");
         let subject = Subject::Namespace(name.clone());
         d.event("namespace.changed", subject, None, message);
         d.changes.push(Change::Namespace(NamespaceRecord {
@@ -60,7 +60,7 @@ pub(super) fn set(d: &mut Draft<'_>, name: &Name, rule: Retention) -> Result<Rep
 fn words(rule: Retention) -> String {
     let parts = [
         rule.age.map(|age| match age {
-            Retention::FOREVER => "for ever".to_owned(),
+            Retention::FOREVER => "forever".to_owned(),
             age => age.in_days(),
         }),
         rule.jobs.map(|jobs| match jobs {
@@ -74,7 +74,7 @@ fn words(rule: Retention) -> String {
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     match parts.is_empty() {
-        true => "as the cluster does".to_owned(),
+        true => "cluster default".to_owned(),
         false => parts.join(", "),
     }
 }
@@ -129,7 +129,11 @@ pub(super) fn expire(d: &mut Draft<'_>, expiry: &Expiry) -> Reply {
             if let Some(job) = state.job(*id).filter(|job| {
                 !is_in_use && !left.hides_older(state, job) && !failures.spare(state, job, now)
             }) {
-                keys += remove::told(d, job, format!("by rule: namespace {name} keeps {keeps}"));
+                keys += remove::told(
+                    d,
+                    job,
+                    format!("by the retention policy: namespace {name} keeps {keeps}"),
+                );
                 left.removed.insert(*id);
             }
             // What is spared stays beyond the limits, or newer jobs would go in its place.

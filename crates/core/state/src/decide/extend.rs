@@ -1,4 +1,4 @@
-//! A sweep gets more points, another aggregate or other resources, and a job other limits. What it has computed stays.
+//! Changes a sweep's points, aggregate or resources, or a job's limits, and keeps existing results.
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ pub(super) fn extend(
     d.changes.push(Change::Job(draft.record().clone()));
     draft.into_changes(id, &mut d.changes);
     let added = grown.record.tasks - known.record.tasks;
-    let message = format!("{added} tasks are new, and {} run again", again.len());
+    let message = format!("{added} tasks added, {} requeued", again.len());
     d.event("sweep.extended", Subject::Job(id), None, message);
     Ok(Reply::Ok)
 }
@@ -88,7 +88,7 @@ pub(super) fn retry_with(
     super::token::may_run(d, &known.spec)?;
     if !known.record.state.is_final() {
         let why = format!(
-            "job {id} is not over, and all its tasks have the same limits; wait for it, or cancel it first"
+            "job {id} is still active, so its limits cannot change; wait for it, or cancel it first"
         );
         return Err(Rejection::new(Reason::WrongState, why));
     }
@@ -100,14 +100,15 @@ pub(super) fn retry_with(
 fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
     let (id, old) = (known.id(), &*known.spec);
     if new.revision() != old.revision() + 1 || new.task_count() < known.record.tasks {
-        let why = format!("{id} was extended by somebody else meanwhile; nothing was changed");
+        let why =
+            format!("{id} was extended by another request at the same time; nothing was changed");
         return Err(Rejection::new(Reason::WrongState, why));
     }
     job::can_retry(known, aggregate_of(old))?;
     let fewer_at_once = new.concurrency.is_some_and(|most| most < known.lanes_total);
     if known.counts.placed() > 0 && new.resources != old.resources || fewer_at_once {
         let why = format!(
-            "beams of {id} run with other `resources`, or more at once than this `concurrency`; extend it when it is over or cancelled"
+            "running beams of {id} use different `resources` or exceed the new `concurrency`; extend the sweep after it finishes, or cancel it first"
         );
         return Err(Rejection::new(Reason::WrongState, why));
     }
@@ -145,12 +146,12 @@ fn again(
     if again.is_empty() && !has_more && !sums_anew && draft.record().state.is_final() {
         let why = match old.sweep().filter(|sweep| sweep.learns()) {
             Some(sweep) => format!(
-                "the search of the file counts the {} beams that {} has already: ask for more than these",
+                "the search size includes the {} beams that {} already has: ask for more than that",
                 sweep.beam_count(),
                 old.name
             ),
             None => format!(
-                "{} has all these points already; `prismctl run` of the file runs those again that failed",
+                "{} already has all these points; to retry the failed ones, pass the file to `prismctl run`",
                 old.name
             ),
         };

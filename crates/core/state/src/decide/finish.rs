@@ -1,4 +1,4 @@
-//! Results of tasks: recorded exactly once, by attempt and node.
+//! Records each task result exactly once, matched by attempt and node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A sweep that is good enough: its beams end now, with what they have reached, and its aggregate runs over that.
+//! Finishes a sweep early: stops its beams and runs the aggregate on the results so far.
 
 use prism_types::{JobId, NodeNo, Reason, Rejection, TaskState};
 
@@ -11,10 +11,10 @@ pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
     let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
     if known.spec.sweep().is_none() {
-        return refuse("is no sweep");
+        return refuse("is not a sweep");
     }
     if known.record.state.is_final() || known.record.cancel.is_some() {
-        return refuse("is over, or about to be; nothing was changed");
+        return refuse("has finished or is being cancelled; nothing was changed");
     }
     if known.finish() != Finish::Now && !known.beams_over() {
         end_beams(d, id, "finished on request");
@@ -31,7 +31,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
                 d,
                 *id,
                 &format!(
-                    "its budget of {budget} is used up; the same file with another `budget` runs those that are left out"
+                    "the budget of {budget} is used up; run the same file with a different `budget` to continue"
                 ),
             );
         }
@@ -62,7 +62,7 @@ fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
         job.beam_mut(*index).stopped = true;
     }
     job.sweep_mut().finish = Finish::Now;
-    let message = format!("{why}; beams that have no result yet are left out");
+    let message = format!("{why}; beams that have no result yet are skipped");
     let record = job.record_mut();
     // The aggregate is to run.
     record.paused = false;

@@ -1,5 +1,5 @@
-//! Machines that do not come back: forgotten after a while, or when another comes under their name. They are not put on the list of
-//! those who are kept out, which would grow for ever; without a record they get neither a session nor a certificate.
+//! Removes workers that stay offline or are replaced by a node with the same name. They are not added to the deny list,
+//! which would grow without bound; without a member record they get no session or certificate.
 
 use prism_types::{LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
@@ -42,7 +42,7 @@ impl State {
 pub(super) fn long_gone(d: &mut Draft<'_>, after: Option<Millis>) -> Result<Reply, Rejection> {
     let state = d.state;
     for id in state.long_gone(after, d.now).take(AT_ONCE) {
-        forget(d, id, "it was away for too long")?;
+        forget(d, id, "it was offline for too long")?;
     }
     Ok(Reply::Ok)
 }
@@ -53,13 +53,13 @@ pub(super) fn give_way(d: &mut Draft<'_>, other: &MemberRecord) -> Result<(), Re
     let is_away = d.state.away_since(*id).is_some_and(|at| at <= d.now);
     let way = match other.role {
         MemberRole::Server => {
-            format!("if this one takes that server's place: prismctl peer rm {name}")
+            format!("if it replaces that server, run: prismctl peer rm {name}")
         }
-        MemberRole::Worker if !is_away => "again when that one is OFFLINE".to_owned(),
+        MemberRole::Worker if !is_away => "try again when that node is OFFLINE".to_owned(),
         MemberRole::Worker if d.state.has_parked(*id) => {
-            format!("give up the stopped sandboxes on that one: prismctl node rm {name}")
+            format!("remove that node and its stopped sandboxes: prismctl node rm {name}")
         }
-        MemberRole::Worker => return forget(d, *id, "another machine has joined under its name"),
+        MemberRole::Worker => return forget(d, *id, "another node joined with the same name"),
     };
     let why = format!(
         "the name {name} belongs to node {id}; start this one with another --name, or {way}"
@@ -72,7 +72,7 @@ fn forget(d: &mut Draft<'_>, id: NodeId, why: &str) -> Result<(), Rejection> {
         node::remove(d, id)?;
     }
     if let Some(member) = d.state.members.get(&id) {
-        let message = format!("worker {} is forgotten: {why}", member.name);
+        let message = format!("worker {} was removed: {why}", member.name);
         d.event("member.removed", Subject::Node(id), None, message);
         d.changes.push(Change::MemberRemoved(id));
     }

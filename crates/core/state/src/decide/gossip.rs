@@ -1,5 +1,5 @@
-//! What gossip among the servers leads to: its keys, what it says of a server, and the end of one that is long gone. Gossip is a hint;
-//! whoever proposes these has held it against what consensus says.
+//! Handles gossip keys, server liveness events and removal of dead servers. Gossip is only a hint, so the proposer must
+//! check it against consensus first.
 
 use prism_types::{NodeId, Reason, Rejection};
 
@@ -21,20 +21,22 @@ pub(super) fn set_keys(d: &mut Draft<'_>, new: &GossipRecord) -> Result<Reply, R
     ids.sort_unstable();
     ids.dedup();
     if ids.is_empty() || ids.len() != new.keys.len() || ids.len() > KEYS_MAX {
-        return Err(invalid("gossip has 1 to 8 keys, each once"));
+        return Err(invalid("expected 1 to 8 distinct gossip keys"));
     }
     if new.sealed.is_empty() || new.sealed.len() > SEALED_MAX {
-        return Err(invalid("sealed gossip keys have 1 to 1024 bytes"));
+        return Err(invalid(
+            "encrypted gossip keys must be 1 to 1024 bytes long",
+        ));
     }
     let now = d.state.gossip.as_ref().map_or(0, |g| g.revision);
     if new.revision != now + 1 {
         return Err(Rejection::retryable(
             Reason::Conflict,
-            "the gossip keys were changed by somebody else meanwhile; nothing was changed: look at them, then try again",
+            "another request changed the gossip keys at the same time; nothing was changed: check the keys, then try again",
         ));
     }
     let message = format!(
-        "gossip has {} keys now, and {} seals",
+        "gossip now has {} keys and encrypts with {}",
         new.keys.len(),
         new.keys.first().map(key_text).unwrap_or_default()
     );
@@ -53,10 +55,13 @@ pub(super) fn note(d: &mut Draft<'_>, id: NodeId, seen: ServerSeen) -> Result<Re
     let name = d.state.members.get(&id).map(|m| m.name.to_string());
     let name = name.unwrap_or_else(|| id.to_string());
     let (kind, what) = match seen {
-        ServerSeen::Suspect => ("server.suspect", "does not answer the others' probes"),
-        ServerSeen::Failed => ("server.failed", "is not heard of any more"),
+        ServerSeen::Suspect => (
+            "server.suspect",
+            "is not responding to probes from other servers",
+        ),
+        ServerSeen::Failed => ("server.failed", "is unreachable"),
         ServerSeen::Left => ("server.left", "was stopped"),
-        ServerSeen::Back => ("server.back", "is heard of again"),
+        ServerSeen::Back => ("server.back", "is reachable again"),
     };
     let message = format!("server {name} {what}");
     d.event(kind, Subject::Node(id), None, message);
@@ -75,7 +80,7 @@ fn known(d: &Draft<'_>, id: NodeId) -> Result<(), Rejection> {
 pub(super) fn retire(d: &mut Draft<'_>, id: NodeId, why: &str) -> Result<Reply, Rejection> {
     known(d, id)?;
     if why.is_empty() || why.len() > WHY_MAX {
-        let message = format!("why a server is taken out is said in 1 to {WHY_MAX} bytes");
+        let message = format!("the reason for removing a server must be 1 to {WHY_MAX} bytes long");
         return Err(Rejection::new(Reason::Invalid, message));
     }
     let reply = join::leave(d, id)?;

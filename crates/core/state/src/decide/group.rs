@@ -1,4 +1,4 @@
-//! What a server knows of a group and of the jobs that ran after it.
+//! Collects the jobs of a group and the jobs that depended on it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Jobs: cancel, pause, resume, retry.
+//! Cancels, pauses, resumes and retries jobs.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn over(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
         Reason::WrongState,
         format!(
-            "job {} is over ({}); it cannot be {verb}",
+            "job {} has finished ({}); it cannot be {verb}",
             job.id(),
             job.record.state
         ),
@@ -64,7 +64,10 @@ pub(super) fn leave_with(d: &mut Draft<'_>, node: &crate::NodeRecord) {
         .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
     {
         if let Some(name) = managed_volume(job, |label| node.labels.contains_key(label)) {
-            let why = format!("its volume {name} went with the node {}", node.name);
+            let why = format!(
+                "its volume {name} was lost when node {} was removed",
+                node.name
+            );
             settle::cancel(d, job.id(), Reason::Cancelled, why);
         }
     }
@@ -84,7 +87,7 @@ pub(super) fn pause(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
             d.actions.push(Action::Recall { node, job: id });
         }
     }
-    let message = "tasks that run go on, nothing new is placed".to_owned();
+    let message = "running tasks continue; no new tasks will be scheduled".to_owned();
     d.event("job.paused", Subject::Job(id), None, message);
     Ok(Reply::Ok)
 }
@@ -95,7 +98,7 @@ pub(super) fn resume(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
         let mut why = over(job, "resumed");
         if job.record.state != JobState::Completed {
             why.message
-                .push_str("; `prismctl job retry` runs what did not complete");
+                .push_str("; use `prismctl job retry` to rerun the tasks that did not complete");
         }
         return Err(why);
     }
@@ -129,7 +132,9 @@ pub(super) fn retry(
     if let Some(name) = managed_volume(known, is_lost) {
         return Err(Rejection::new(
             Reason::WrongState,
-            format!("its volume {name} is gone; submit it anew (prismctl run --new)"),
+            format!(
+                "the job's volume {name} no longer exists; resubmit the job (prismctl run --new)"
+            ),
         ));
     }
     some_tasks::known(known, only.unwrap_or_default())?;
@@ -154,7 +159,7 @@ pub(super) fn retry(
         None => "has no failed or cancelled task to retry",
         Some(only) => {
             again.retain(|index| only.contains(index));
-            "has no failed or cancelled task of these numbers; one that runs is to be cancelled first"
+            "has no failed or cancelled task with these indexes; cancel a running task before retrying it"
         }
     };
     if again.is_empty() {
@@ -167,7 +172,7 @@ pub(super) fn retry(
     job.record_mut().waiting_for.clone_from(&waiting_for);
     hold_followers(d, id, &waiting_for);
     let tasks = u32::try_from(again.len()).unwrap_or(u32::MAX);
-    let message = format!("{tasks} tasks run again");
+    let message = format!("{tasks} tasks requeued");
     d.event("job.retried", Subject::Job(id), None, message);
     Ok(Reply::Retried { tasks })
 }
@@ -257,7 +262,7 @@ fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) -> Option<String> {
         }
     }
     let stays = job.tasks_in(&[TaskState::Completed]).last() >= Some(&later);
-    stays.then(|| "later stages were chosen without the beams that ran again, so these were not taken further; start anew with --new to give them their chance".to_owned())
+    stays.then(|| "the retried beams could not advance because later stages were already chosen; restart with --new to include them".to_owned())
 }
 
 /// Whether tasks of it may begin anew now.
@@ -266,13 +271,13 @@ pub(super) fn can_retry(job: &Job, aggregate: Option<u32>) -> Result<(), Rejecti
     let not_now = |why: String| Err(Rejection::retryable(Reason::WrongState, why));
     if job.record.cancel.is_some() && !job.record.state.is_final() {
         return not_now(format!(
-            "job {id} is being cancelled; retry it when it is over"
+            "job {id} is being cancelled; retry it after it stops"
         ));
     }
     let cell = aggregate.and_then(|index| job.cell(index));
     if cell.is_some_and(|cell| cell.placed_on().is_some()) {
         return not_now(format!(
-            "the aggregate of {id} runs over the results that there are; retry when it is over"
+            "the aggregate of {id} is running on the current results; retry after it finishes"
         ));
     }
     Ok(())
@@ -294,7 +299,7 @@ fn none_is_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection> {
     };
     found.map_or(Ok(()), |index| {
         let why = format!(
-            "task {index} of job {} is being cancelled; retry it when it is over",
+            "task {index} of job {} is being cancelled; retry it after it stops",
             job.id()
         );
         Err(Rejection::retryable(Reason::WrongState, why))
@@ -329,7 +334,7 @@ pub(super) fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>,
                 return Err(Rejection::new(
                     Reason::DependencyFailed,
                     format!(
-                        "job {dep}, which it runs after, was removed and is not known to have completed; submit both anew"
+                        "this job depends on job {dep}, which was removed and is not known to have completed; resubmit both"
                     ),
                 ));
             }
@@ -341,7 +346,7 @@ pub(super) fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>,
                 return Err(Rejection::new(
                     Reason::DependencyFailed,
                     format!(
-                        "job {dep}, which it runs after, ended as {state}; retry that first, or if that was submitted anew, submit this one anew too"
+                        "this job depends on job {dep}, which ended as {state}; retry that job first, or resubmit both"
                     ),
                 ));
             }

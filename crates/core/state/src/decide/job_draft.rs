@@ -1,4 +1,4 @@
-//! One job in a draft: copies of the blocks, records and counters that the decision writes.
+//! Copies of one job's blocks, records and counters that a decision modifies.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
-//! Joining: tokens are made and used up, members come and go, somebody is kept out. Whoever asks has shown the secret over a
-//! connection that is pinned to the cluster's root; the certificate is signed after the commit, so a token that is good for one
-//! lets one in, however many ask at once of however many servers.
+//! Manages join tokens, members and the deny list. A node presents its token over a connection pinned to the cluster
+//! root. Its certificate is signed after the commit, so concurrent joins cannot exceed the token's use limit.
 
 use prism_types::{Millis, NodeId, Reason, Rejection, TokenId};
 
@@ -37,38 +36,42 @@ fn forbidden(message: impl Into<String>) -> Rejection {
 pub(super) fn create_token(d: &mut Draft<'_>, new: &JoinTokenRecord) -> Result<Reply, Rejection> {
     if !(1..=USES_MAX).contains(&new.uses) {
         return Err(invalid(format!(
-            "a join token lets in 1 to {USES_MAX} nodes, not {}",
+            "a join token can admit 1 to {USES_MAX} nodes, not {}",
             new.uses
         )));
     }
     if new.name.is_some() && new.uses != 1 {
-        return Err(invalid("a join token for one name lets in one node"));
+        return Err(invalid(
+            "a join token bound to a node name can be used only once",
+        ));
     }
     if new.expires <= d.now || new.expires > d.now.after(LIFE_MAX) {
-        return Err(invalid("a join token lives for up to 30 days"));
+        return Err(invalid("a join token must expire within the next 30 days"));
     }
     if new.from.len() > RANGES_MAX || new.labels.len() > LABELS_MAX {
         return Err(invalid(format!(
-            "a join token has at most {RANGES_MAX} ranges of addresses and {LABELS_MAX} labels"
+            "a join token can have at most {RANGES_MAX} address ranges and {LABELS_MAX} labels"
         )));
     }
     if d.state.join_tokens.contains_key(&new.id) {
         return Err(Rejection::new(
             Reason::Conflict,
-            "there is such a join token already",
+            "this join token already exists",
         ));
     }
     if d.state.join_tokens.len() >= JOIN_TOKENS_MAX {
         return Err(Rejection::new(
             Reason::Overloaded,
-            format!("there are {JOIN_TOKENS_MAX} join tokens; revoke some first"),
+            format!(
+                "the limit of {JOIN_TOKENS_MAX} join tokens has been reached; revoke some first"
+            ),
         ));
     }
     d.changes.push(Change::JoinToken(JoinTokenRecord {
         created: d.now,
         ..new.clone()
     }));
-    let message = format!("join token for {} of role {} made", new.uses, new.role);
+    let message = format!("join token created: uses {}, role {}", new.uses, new.role);
     d.event("join_token.created", Subject::Token(new.id), None, message);
     Ok(Reply::TokenCreated { id: new.id })
 }
@@ -107,7 +110,7 @@ pub(super) fn found(
     if !d.state.members.is_empty() {
         return Err(Rejection::new(
             Reason::Conflict,
-            "this cluster has members; join it with a token",
+            "this cluster already has members; join it with a token",
         ));
     }
     d.changes.push(Change::Member(MemberRecord {
@@ -123,7 +126,7 @@ pub(super) fn found(
 fn place(d: &mut Draft<'_>, id: NodeId, address: &str) -> Result<(), Rejection> {
     if address.is_empty() || address.len() > ADDRESS_MAX || !address.contains(':') {
         return Err(invalid(format!(
-            "a server is reached at HOST:PORT, of at most {ADDRESS_MAX} bytes"
+            "a server address must be HOST:PORT and at most {ADDRESS_MAX} bytes long"
         )));
     }
     let known = d.state.servers.get(&id);
@@ -141,7 +144,7 @@ fn place(d: &mut Draft<'_>, id: NodeId, address: &str) -> Result<(), Rejection> 
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
-                "server {other} is at {address}; say where this one is with --advertise, or if it takes that one's place: prismctl peer rm {other}"
+                "server {other} already uses {address}; set this server's address with --advertise, or if it replaces that server, run: prismctl peer rm {other}"
             ),
         ));
     }
@@ -167,7 +170,7 @@ pub(super) fn move_server(
     }
     place(d, id, address)?;
     if !d.changes.is_empty() {
-        let message = format!("server is at {address}");
+        let message = format!("server address changed to {address}");
         d.event("server.moved", Subject::Node(id), None, message);
     }
     Ok(Reply::Ok)
@@ -177,13 +180,13 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
     let token = allowed(d, join)?;
     if let Some(why) = d.state.denied.get(&Whom::Node(join.node)) {
         return Err(forbidden(format!(
-            "node {} is kept out: {}; let it in again with prismctl ca allow",
+            "node {} is blocked: {}; unblock it with prismctl ca allow",
             join.node, why.why
         )));
     }
     if d.state.servers.get(&join.node).is_some_and(|s| s.gone) {
         return Err(forbidden(format!(
-            "server {} was removed from this cluster; start it with an empty directory, as another node",
+            "server {} was removed from this cluster; start it with an empty data directory to join as a new node",
             join.node
         )));
     }
@@ -207,7 +210,7 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
         return Err(Rejection::new(
             Reason::Unauthenticated,
             format!(
-                "join token {} is used up; make another with prismctl server join-token --role {}",
+                "join token {} is used up; create another with prismctl server join-token --role {}",
                 token.id, join.role
             ),
         ));
@@ -215,7 +218,11 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
     match (&join.server, join.role) {
         (Some(address), MemberRole::Server) => place(d, join.node, address)?,
         (None, MemberRole::Worker) => {}
-        _ => return Err(invalid("servers, and nobody else, say where they are")),
+        _ => {
+            return Err(invalid(
+                "a server must advertise an address, and a worker must not",
+            ));
+        }
     }
     d.changes.push(Change::JoinToken(JoinTokenRecord {
         uses: token.uses - 1,
@@ -245,7 +252,7 @@ fn allowed<'a>(d: &Draft<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Reject
         return Err(Rejection::new(
             Reason::Unauthenticated,
             format!(
-                "there is no such join token, or it was revoked or has expired; make one with prismctl server join-token --role {}",
+                "the join token is unknown, revoked or expired; create one with prismctl server join-token --role {}",
                 join.role
             ),
         ));
@@ -254,27 +261,27 @@ fn allowed<'a>(d: &Draft<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Reject
         return Err(Rejection::new(
             Reason::Unauthenticated,
             format!(
-                "join token {} has expired; make another with prismctl server join-token --role {}",
+                "join token {} has expired; create another with prismctl server join-token --role {}",
                 token.id, join.role
             ),
         ));
     }
     if token.role != join.role {
         return Err(forbidden(format!(
-            "this join token is for a {0}, and this is a {1}: start it with --role={0}, or make the token with --role {1}",
+            "this join token is for a {0}, but this node is a {1}: start it with --role={0}, or create a token with --role {1}",
             token.role, join.role
         )));
     }
     if let Some(name) = token.name.as_ref().filter(|name| **name != join.name) {
         return Err(forbidden(format!(
-            "this join token is for node {name}, and this is {}",
+            "this join token is for node {name}, but this node is {}",
             join.name
         )));
     }
     let near = token.from.iter().any(|range| range.contains(join.address));
     if !token.from.is_empty() && !near {
         return Err(forbidden(format!(
-            "this join token is not for address {}",
+            "this join token cannot be used from address {}",
             join.address
         )));
     }
@@ -287,7 +294,7 @@ fn same_node(known: &MemberRecord, join: &Join) -> Result<(), Rejection> {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
-                "node {} is a member with another key; if this is a copy of its data directory, start with an empty one; if its key is lost, remove it with prismctl node rm first",
+                "node {} already joined with a different key; if this is a copy of its data directory, start with an empty one; if its key is lost, remove it with prismctl node rm first",
                 join.node
             ),
         ));
@@ -296,7 +303,7 @@ fn same_node(known: &MemberRecord, join: &Join) -> Result<(), Rejection> {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
-                "node {} is a {}; remove it with prismctl node rm before it becomes a {}",
+                "node {} is a {}; remove it with prismctl node rm before it rejoins as a {}",
                 join.node, known.role, join.role
             ),
         ));
@@ -315,7 +322,7 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
         if d.state.servers().count() < 2 {
             return Err(Rejection::new(
                 Reason::Conflict,
-                "this is the only server of its cluster; let another join before this one goes",
+                "this is the only server in the cluster; add another before removing it",
             ));
         }
         d.changes.extend(server.map(|server| {
@@ -346,14 +353,16 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
 pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Rejection> {
     if why.is_empty() || why.len() > WHY_MAX {
         return Err(invalid(format!(
-            "whoever is kept out is told why, in 1 to {WHY_MAX} bytes"
+            "the reason for blocking must be 1 to {WHY_MAX} bytes long"
         )));
     }
     let known = d.state.denied.contains_key(&whom);
     if !known && d.state.denied.len() >= DENIED_MAX {
         return Err(Rejection::new(
             Reason::Overloaded,
-            format!("{DENIED_MAX} are kept out already; rotate the root with prismctl ca rotate"),
+            format!(
+                "the deny list is full ({DENIED_MAX} entries); rotate the root certificate with prismctl ca rotate"
+            ),
         ));
     }
     if !known {
@@ -365,7 +374,7 @@ pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Re
             "member.denied",
             subject,
             None,
-            format!("{whom} is kept out: {why}"),
+            format!("{whom} is blocked: {why}"),
         );
         d.changes.push(Change::Denied(DeniedRecord {
             whom,
@@ -378,7 +387,7 @@ pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Re
 
 pub(super) fn allow(d: &mut Draft<'_>, whom: Whom) -> Result<Reply, Rejection> {
     if !d.state.denied.contains_key(&whom) {
-        let message = format!("{whom} is not kept out");
+        let message = format!("{whom} is not blocked");
         return Err(Rejection::new(Reason::NotFound, message));
     }
     let subject = match whom {
@@ -389,7 +398,7 @@ pub(super) fn allow(d: &mut Draft<'_>, whom: Whom) -> Result<Reply, Rejection> {
         "member.allowed",
         subject,
         None,
-        format!("{whom} may come again"),
+        format!("{whom} is no longer blocked"),
     );
     d.changes.push(Change::DeniedRemoved(whom));
     Ok(Reply::Ok)

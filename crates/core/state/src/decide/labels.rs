@@ -1,4 +1,4 @@
-//! Labels that administrators give a member. They are kept with the member, and count above those that its node says of itself.
+//! Node labels set by administrators. They are stored with the member and override the node's own labels.
 
 use prism_types::{Labels, NodeId, Reason, Rejection};
 
@@ -23,7 +23,7 @@ pub(super) fn change(
     }
     let Some(mut member) = d.state.members.get(&id).cloned() else {
         let why = format!(
-            "node {name} is a server that others cannot join; start it with other --labels"
+            "node {name} is a standalone server; restart it with --labels to change its labels"
         );
         return Err(Rejection::new(Reason::WrongState, why));
     };
@@ -34,7 +34,7 @@ pub(super) fn change(
         .all(|(key, value)| !key.is_empty() && !key.contains('=') && fits(key) && fits(value))
     {
         return invalid(format!(
-            "a label is KEY=VALUE, each of at most {TEXT_MAX} bytes and without a comma"
+            "a label must be KEY=VALUE, where each part has at most {TEXT_MAX} bytes and no comma"
         ));
     }
     if let Some(key) = set
@@ -47,20 +47,22 @@ pub(super) fn change(
         let (was_given, had) = (member.labels.remove(key), node.labels.remove(key));
         if was_given.is_none() && had.is_some() {
             return invalid(format!(
-                "node {name} has the label {key} from its own --labels; start it without that"
+                "node {name} sets the label {key} with its own --labels; restart it without that label"
             ));
         }
     }
     member.labels.extend(set.clone());
     node.labels.extend(set.clone());
     if member.labels.len() > LABELS_MAX {
-        return invalid(format!("a node is given at most {LABELS_MAX} labels"));
+        return invalid(format!(
+            "a node can be assigned at most {LABELS_MAX} labels"
+        ));
     }
     d.event(
         "node.labelled",
         Subject::Node(id),
         None,
-        format!("node {name} has other labels"),
+        format!("labels of node {name} changed"),
     );
     d.changes.push(Change::Member(member));
     d.put_node(node);

@@ -1,7 +1,5 @@
-//! The decision: a command against the state gives changes, actions and an answer, or a rejection that changes nothing.
-//!
-//! One file per family of commands; each works on a [`Draft`](draft::Draft), which sees its own writes and turns them into
-//! changes at the end. Called by the control loop only.
+//! Evaluates a command and returns changes, actions and a reply, or a rejection that changes nothing. Each submodule
+//! handles one family of commands. Only the control loop calls this.
 
 mod assign;
 mod best_of;
@@ -248,7 +246,7 @@ pub fn answered(
     if key.key.is_empty() || key.key.len() > KEY_LEN_MAX {
         return Err(Rejection::new(
             Reason::Invalid,
-            format!("an idempotency key has 1 to {KEY_LEN_MAX} bytes; send a shorter one"),
+            format!("an idempotency key must be 1 to {KEY_LEN_MAX} bytes long"),
         ));
     }
     match state.keys.get(&key.key).filter(|k| k.expires > now) {
@@ -256,7 +254,7 @@ pub fn answered(
         Some(known) if known.digest == key.request_digest => Ok(Some(known.reply.clone())),
         Some(_) => Err(Rejection::new(
             Reason::KeyReused,
-            "this idempotency key came with another request before; use a new key for a new request",
+            "this idempotency key was already used for a different request; use a new key for a new request",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Namespaces: made, given a quota, forgotten. And what a quota says of work that comes in.
+//! Creates, updates and removes namespaces, and checks new work against their quotas.
 
 use prism_spec::JobSpec;
 use prism_types::{Name, Reason, Rejection, Resources};
@@ -21,9 +21,7 @@ pub(super) fn put(
         (Some(_), Some(true)) => {
             return Err(Rejection::new(
                 Reason::Conflict,
-                format!(
-                    "there is a namespace {name} already; change it with prismctl namespace set"
-                ),
+                format!("namespace {name} already exists; change it with prismctl namespace set"),
             ));
         }
         (None, Some(false)) => {
@@ -38,16 +36,14 @@ pub(super) fn put(
     if known.is_none() && d.state.namespaces.0.len() >= NAMESPACES_MAX {
         return Err(Rejection::new(
             Reason::Conflict,
-            format!(
-                "there are {NAMESPACES_MAX} namespaces, as many as a cluster has; remove one first"
-            ),
+            format!("the limit of {NAMESPACES_MAX} namespaces has been reached; remove one first"),
         ));
     }
     let (kind, what) = match known {
-        None => ("namespace.created", format!("made: {quota}")),
+        None => ("namespace.created", format!("created: {quota}")),
         Some(known) => (
             "namespace.changed",
-            format!("has another quota: {quota}; before: {}", known.quota),
+            format!("has a new quota: {quota}; previously: {}", known.quota),
         ),
     };
     let fresh = || NamespaceRecord {
@@ -89,7 +85,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
     if *name == crate::namespace::default_name() {
         return Err(Rejection::new(
             Reason::WrongState,
-            "the namespace default is always there; it cannot be removed",
+            "the default namespace cannot be removed",
         ));
     }
     let used = d.state.usage(name);
@@ -97,7 +93,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
         return Err(Rejection::retryable(
             Reason::WrongState,
             format!(
-                "namespace {name} has {} jobs and {} sandboxes that are not over; end them, or wait for them",
+                "namespace {name} has {} jobs and {} sandboxes that are still active; stop them or wait for them to finish",
                 used.jobs, used.sandboxes
             ),
         ));
@@ -111,7 +107,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
-                "namespace {name} is named by {tokens} tokens; revoke them first, see prismctl token ls"
+                "namespace {name} is used by {tokens} tokens; revoke them first (see prismctl token ls)"
             ),
         ));
     }
@@ -125,7 +121,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
-                "namespace {name} keeps the files of sandbox {}; remove it first",
+                "namespace {name} still holds the files of sandbox {}; remove the sandbox first",
                 kept.id
             ),
         ));
@@ -211,7 +207,9 @@ pub(super) fn admit<'a>(
         None => Ok(namespace),
         Some(why) => Err(Rejection::new(
             Reason::Invalid,
-            format!("it would never run: it needs {why} by the quota of namespace {name}"),
+            format!(
+                "the request exceeds the quota of namespace {name} and would never run: it needs {why}"
+            ),
         )),
     }
 }
@@ -241,7 +239,7 @@ fn has_no_volumes(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
         Some(volume) => Err(Rejection::new(
             Reason::Conflict,
             format!(
-                "namespace {name} keeps the volume {volume}: prismctl volume rm {volume} --namespace {name}"
+                "namespace {name} still has the volume {volume}; remove it first: prismctl volume rm {volume} --namespace {name}"
             ),
         )),
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! Nodes: registration, leases, cordons, removal, and what becomes of the work of a node that is gone.
+//! Handles node registration, leases, cordons and removal, and the work on lost nodes.
 
 use prism_types::{Id, NodeId, NodeNo, NodeState, Reason, Rejection, Resources, SandboxState};
 
@@ -11,7 +11,7 @@ pub(super) fn init(d: &mut Draft<'_>, cluster: Id) -> Result<Reply, Rejection> {
         Some(id) if id == cluster => Ok(Reply::Ok),
         Some(id) => Err(Rejection::new(
             Reason::Conflict,
-            format!("this cluster is initialised already, as {id}"),
+            format!("this cluster is already initialised as {id}"),
         )),
         None => {
             d.meta.cluster = Some(cluster);
@@ -34,7 +34,7 @@ fn claim_name(d: &mut Draft<'_>, r: &Registration) -> Result<(), Rejection> {
     if d.state.server(r.id).is_some_and(|server| server.gone) {
         return Err(Rejection::new(
             Reason::Forbidden,
-            format!("server {} was taken out of the cluster", r.name),
+            format!("server {} was removed from the cluster", r.name),
         ));
     }
     if let Some(other) = taken.filter(|id| d.state.server(**id).is_some_and(|server| server.gone)) {
@@ -97,7 +97,7 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
             None => "node.registered",
             Some(_) => "node.healthy",
         };
-        let message = format!("node {} is there", r.name);
+        let message = format!("node {} is online", r.name);
         d.event(kind, Subject::Node(r.id), None, message);
     }
     if old.is_none_or(|n| *n.record != record) {
@@ -154,7 +154,7 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
             return;
         }
         d.set_reserved(node, reserved.minus(&sandbox.spec.reserves(), 1));
-        let why = "its node has less room than before".to_owned();
+        let why = "its node's capacity was reduced".to_owned();
         super::sandbox::end(
             d,
             sandbox,
@@ -180,22 +180,22 @@ pub(super) fn set_state(
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
-                "node {name} was given up, and its work given to others; it has to greet again"
+                "node {name} was marked offline and its work was rescheduled; it must register again"
             ),
         ));
     }
     let (kind, reason, message) = match state {
-        NodeState::Healthy => ("node.healthy", None, format!("node {name} is there again")),
+        NodeState::Healthy => ("node.healthy", None, format!("node {name} is back online")),
         NodeState::Suspect => (
             "node.suspect",
             None,
-            format!("node {name} is late; nothing new is placed on it"),
+            format!("node {name} missed its heartbeat; no new work will be scheduled on it"),
         ),
         NodeState::Offline => (
             "node.offline",
             Some(Reason::Lost),
             format!(
-                "node {name} is gone; its {} tasks and {} sandboxes are given up",
+                "node {name} is offline; {} tasks will be rescheduled and {} sandboxes are lost",
                 node.tasks,
                 node.sandboxes.len()
             ),
@@ -232,7 +232,7 @@ pub(super) fn lose(d: &mut Draft<'_>, node: &Node) {
             SandboxState::Stopping => (SandboxState::Stopped, sandbox.reason),
             _ => (SandboxState::Failed, Some(Reason::Lost)),
         };
-        let why = format!("its node {} is gone", node.record.name);
+        let why = format!("its node {} is offline", node.record.name);
         super::sandbox::end(d, sandbox, state, reason, why);
     }
 }
@@ -241,8 +241,8 @@ pub(super) fn cordon(d: &mut Draft<'_>, id: NodeId, on: bool) -> Result<Reply, R
     let node = d.known_node(id)?;
     if node.record.cordoned != on {
         let (kind, what) = match on {
-            true => ("node.cordoned", "takes nothing new"),
-            false => ("node.uncordoned", "takes new work again"),
+            true => ("node.cordoned", "is cordoned and accepts no new work"),
+            false => ("node.uncordoned", "accepts new work again"),
         };
         let message = format!("node {} {what}", node.record.name);
         d.event(kind, Subject::Node(id), None, message);
@@ -270,7 +270,7 @@ pub(super) fn remove(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> 
         return Err(Rejection::retryable(
             Reason::WrongState,
             format!(
-                "node {0} has {1} tasks and {2} sandboxes; empty it first: prismctl node drain {0}",
+                "node {0} has {1} tasks and {2} sandboxes; drain it first: prismctl node drain {0}",
                 node.record.name,
                 node.tasks,
                 node.sandboxes.len()

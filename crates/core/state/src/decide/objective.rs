@@ -1,4 +1,4 @@
-//! What the end of a beam means for its sweep: the best, what a search learns, and a word when the metric does not come.
+//! Updates a sweep's best beam and search history when a beam finishes, and warns about missing metrics.
 
 use std::sync::Arc;
 
@@ -142,7 +142,7 @@ fn no_value(
     let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
         _ if detail.contains(MISSING) => detail.clone(),
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
-            "{} in its attempt {}, and only the last attempt counts: print it again after resuming",
+            "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
             printed(object, &objective.metric)
                 .split(": ")
                 .next()
@@ -150,7 +150,7 @@ fn no_value(
             record.attempt
         ),
         (Value::Null, true) => format!(
-            "{PRINTED} no JSON line with {} in its time: C, Perl, R and others hold their output back unless it is flushed after each line",
+            "{PRINTED} no JSON line with {} before it was stopped: flush after each line, because C, Perl, R and others buffer their output",
             objective.metric
         ),
         _ => printed(object, &objective.metric),
@@ -186,12 +186,12 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
 fn printed(result: &Value, metric: &str) -> String {
     let Value::Object(fields) = result else {
         return format!(
-            "{PRINTED} no JSON line with {metric}: an object on a line of its own, on standard output"
+            "{PRINTED} no JSON line with {metric}: print a JSON object on its own line to standard output"
         );
     };
     if let Some(value) = fields.get(metric) {
         let value: String = value.to_string().chars().take(60).collect();
-        return format!("its {metric} is {value}, which is no number");
+        return format!("its {metric} is {value}, which is not a number");
     }
     let names = || fields.keys().map(String::as_str);
     let near = prism_spec::nearest_metric(metric, result);
@@ -211,7 +211,7 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
         && job.sweep().is_none_or(|s| s.best.is_none())
     {
         job.record_mut().message = format!(
-            "{NO_BEST}beams ran out of time; with `early_stop: {{after: {time}}}` in the place of `timeout` what each has reached counts"
+            "{NO_BEST}beams timed out; replace `timeout` with `early_stop: {{after: {time}}}` to keep each beam's result so far"
         );
     }
 }
@@ -220,7 +220,7 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
 pub(super) fn note_more_time(job: &mut JobDraft<'_>, index: u32) {
     if job.beam(index).is_some_and(|beam| beam.resumed) && job.record().message.is_empty() {
         job.record_mut().message = format!(
-            "beam {index} had its whole time again in a later attempt: if it went on from a checkpoint, it had more than others"
+            "the time limit of beam {index} restarted with a later attempt: if it resumed from a checkpoint, it ran longer than the other beams"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Metrics of running beams, and successive halving over them.
+//! Records metrics of running beams and applies successive halving.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

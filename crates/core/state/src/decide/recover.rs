@@ -1,4 +1,4 @@
-//! After a loss: of a majority of the servers, or of a whole cluster.
+//! Recovers from the loss of quorum or of a whole cluster.
 
 use prism_types::{NodeId, Reason, Rejection};
 
@@ -25,7 +25,7 @@ pub(super) fn alone(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
         let name = state.members.get(&server.id).map(|m| m.name.to_string());
         let name = name.unwrap_or_else(|| server.id.to_string());
         let message = format!(
-            "server {name} was left behind when the cluster was recovered with server {number} alone"
+            "server {name} was removed when the cluster was recovered from server {number}"
         );
         d.event("member.removed", Subject::Node(server.id), None, message);
     }
@@ -37,7 +37,7 @@ pub(super) fn alone(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
         d.changes.push(Change::MemberRemoved(member.id));
     }
     if !d.changes.is_empty() {
-        let message = format!("recovered with server {number} alone");
+        let message = format!("cluster recovered with server {number} as its only server");
         d.event("cluster.recovered", Subject::Cluster, None, message);
     }
     Ok(Reply::Ok)

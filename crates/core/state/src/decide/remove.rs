@@ -1,4 +1,4 @@
-//! Removing jobs that are over, by hand or by rule: with their results, and the files that no other job has.
+//! Removes finished jobs with their results and any files that no other job uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +18,13 @@ pub(super) fn by_hand(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> 
     let refuse = |why: String| Err(Rejection::new(Reason::WrongState, why));
     if !job.record.state.is_final() {
         return refuse(format!(
-            "job {name} is {}; wait for it, or end it first: prismctl job cancel {id}",
+            "job {name} is {}; wait for it, or cancel it first: prismctl job cancel {id}",
             job.record.state
         ));
     }
     if let Some(other) = needed(d.state).get(&id) {
         return refuse(format!(
-            "job {} ({}) runs after {name} and is not over; wait for it, or cancel it",
+            "job {} ({}) depends on {name} and is still active; wait for it, or cancel it",
             other.spec.name,
             other.id()
         ));
@@ -48,7 +48,7 @@ pub(super) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
 
 /// Removes a job, and keeps when and why. Answers how many keys that changes.
 pub(super) fn told(d: &mut Draft<'_>, job: &Job, why: String) -> u64 {
-    let message = format!("{} is removed {why}", job.spec.name);
+    let message = format!("{} was removed {why}", job.spec.name);
     d.event("job.removed", Subject::Job(job.id()), None, message);
     d.changes.push(Change::Removed(RemovedRecord {
         id: job.id().0,

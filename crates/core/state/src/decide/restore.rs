@@ -1,7 +1,5 @@
-//! A backup's state, made fit for another cluster: one that is new, has nothing in it, and keeps its own id, nodes, members and tokens.
-//!
-//! What ran on the nodes of the old cluster is not claimed to run: its tasks are tried again under later attempts, its sandboxes are
-//! over. Whoever had access to the old cluster has none to the new one by it.
+//! Restores a backup into an empty cluster, which keeps its own id, nodes, members and tokens. Running tasks are
+//! retried and running sandboxes are marked finished. Credentials of the old cluster grant no access.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +113,7 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     Err(Rejection::new(
         Reason::Conflict,
         format!(
-            "this cluster is not empty: it has {}; a backup is restored into a new cluster of one server, before any work and any member",
+            "this cluster is not empty: it has {}; restore into a new single-server cluster before adding work or members",
             has.join(", ")
         ),
     ))
@@ -135,7 +133,7 @@ pub fn restore(
 ) -> Result<Restored, Rejection> {
     is_empty(own)?;
     let wrong = |why: String| {
-        let message = format!("the state in the backup does not hold together: {why}");
+        let message = format!("the state in the backup is inconsistent: {why}");
         Rejection::new(Reason::Invalid, message)
     };
     backup.check_invariants().map_err(wrong)?;
@@ -201,7 +199,7 @@ impl Work {
                 };
                 self.ended += 1;
                 let why = format!(
-                    "it ran on node {} of cluster {}, from whose backup this cluster was restored",
+                    "it was running on node {} of cluster {} when the restored backup was taken",
                     node.record.name, of.cluster
                 );
                 let (state, reason) = match sandbox.state {
@@ -295,7 +293,7 @@ impl Work {
         let (retried, ended) = (self.retried, self.ended);
         let mut draft = Draft::new(&self.state, self.now);
         let message = format!(
-            "restored from a backup of cluster {} at revision {}: {retried} tasks that were on nodes are tried again, {ended} sandboxes that ran are over",
+            "restored from a backup of cluster {} at revision {}: {retried} tasks that were on nodes will be retried, and {ended} sandboxes are no longer running",
             of.cluster, of.revision
         );
         draft.event("cluster.restored", Subject::Cluster, None, message);

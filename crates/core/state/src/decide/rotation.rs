@@ -1,4 +1,4 @@
-//! The change of the root, step by step: it begins, members come along, it ends. Each step is a commit; whoever leads goes on from the last.
+//! Advances a root certificate rotation. Each step is committed, so a new leader can resume it.
 
 use prism_types::{NodeId, Reason, Rejection};
 
@@ -24,26 +24,28 @@ pub(super) fn begin(
         .iter()
         .any(|r| r.certificate.is_empty() || r.certificate.len() > ROOT_MAX)
     {
-        let message = format!("a root's certificate has 1 to {ROOT_MAX} bytes");
+        let message = format!("a root certificate must be 1 to {ROOT_MAX} bytes long");
         return Err(Rejection::new(Reason::Invalid, message));
     }
     let old = match d.state.rotation() {
         Some(r) if r.ended.is_none() && !again => {
             return Err(conflict(
-                "the root is being changed already; see how far it is with prismctl ca status",
+                "a root certificate rotation is already in progress; check it with prismctl ca status",
             ));
         }
         // Everybody trusts the root from before that until it ends.
         Some(r) if r.ended.is_none() => r.old.clone(),
         Some(r) if r.new.pin != old.pin => {
             return Err(conflict(
-                "this server does not have the cluster's root any more; ask another",
+                "this server does not have the cluster's current root certificate; try another server",
             ));
         }
         _ => old.clone(),
     };
     if old.pin == new.pin {
-        return Err(conflict("the new root is the old one"));
+        return Err(conflict(
+            "the new root certificate is the same as the old one",
+        ));
     }
     let retired = d.state.rotation().into_iter();
     let retired = retired.flat_map(|last| last.retired(d.now));
@@ -58,7 +60,7 @@ pub(super) fn begin(
         earlier,
     };
     d.changes.push(Change::Rotation(Box::new(rotation)));
-    let message = "the change of the cluster's root has begun".to_owned();
+    let message = "root certificate rotation started".to_owned();
     d.event("ca.rotation_started", Subject::Cluster, None, message);
     Ok(Reply::Ok)
 }
@@ -83,7 +85,7 @@ pub(super) fn end(d: &mut Draft<'_>, force: bool) -> Result<Reply, Rejection> {
     let Some(rotation) = d.state.rotating() else {
         return Err(Rejection::new(
             Reason::WrongState,
-            "the root is not being changed",
+            "no root certificate rotation is in progress",
         ));
     };
     let late = d.now >= rotation.latest();
@@ -94,7 +96,7 @@ pub(super) fn end(d: &mut Draft<'_>, force: bool) -> Result<Reply, Rejection> {
     };
     if !waiting.is_empty() && !force && !late {
         return Err(conflict(format!(
-            "{} members have no certificate of the new root yet: {}",
+            "{} members have no certificate from the new root yet: {}",
             waiting.len(),
             names(&waiting)
         )));
@@ -103,7 +105,7 @@ pub(super) fn end(d: &mut Draft<'_>, force: bool) -> Result<Reply, Rejection> {
     let servers: Vec<_> = servers.copied().collect();
     if !servers.is_empty() && !late {
         return Err(conflict(format!(
-            "servers have no certificate of the new root yet: {}; nothing was changed: start them, or take them out with prismctl peer rm",
+            "these servers have no certificate from the new root yet: {}; nothing was changed: start them, or remove them with prismctl peer rm",
             names(&servers)
         )));
     }
@@ -112,9 +114,9 @@ pub(super) fn end(d: &mut Draft<'_>, force: bool) -> Result<Reply, Rejection> {
         ..rotation.clone()
     };
     let message = match waiting.len() {
-        0 => "the change of the cluster's root is over".to_owned(),
+        0 => "root certificate rotation finished".to_owned(),
         n => format!(
-            "the change of the cluster's root is over; {n} members are to join again: {}",
+            "root certificate rotation finished; {n} members must join again: {}",
             names(&waiting)
         ),
     };

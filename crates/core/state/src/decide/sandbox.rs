@@ -1,4 +1,4 @@
-//! Sandboxes: accepted, reported on, ended.
+//! The sandbox lifecycle.
 //!
 //! ```text
 //! PENDING -> STARTING -> RUNNING -> STOPPING -> STOPPED
@@ -26,7 +26,7 @@ pub(super) fn create(
     on: Option<NodeId>,
 ) -> Result<Reply, Rejection> {
     if d.state.sandboxes.contains_key(&id) {
-        let message = format!("there is a sandbox {id} already");
+        let message = format!("sandbox {id} already exists");
         return Err(Rejection::new(Reason::Conflict, message));
     }
     super::token::may_attach(d, &spec.attached)?;
@@ -34,7 +34,9 @@ pub(super) fn create(
     if d.state.sandboxes.len() >= SANDBOXES_MAX {
         return Err(Rejection::retryable(
             Reason::Overloaded,
-            format!("there are {SANDBOXES_MAX} sandboxes; delete some or try again later"),
+            format!(
+                "the limit of {SANDBOXES_MAX} sandboxes has been reached; delete some or try again later"
+            ),
         ));
     }
     let record = SandboxRecord {
@@ -73,7 +75,7 @@ fn admit(d: &Draft<'_>, spec: &SandboxSpec) -> Result<(), Rejection> {
         let how = if known(d, *other)?.is_parked() {
             "stopped"
         } else {
-            "living"
+            "active"
         };
         return Err(Rejection::new(
             Reason::Conflict,
@@ -118,7 +120,10 @@ pub(super) fn park(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection>
     match sandbox.state {
         SandboxState::Running => stop(d, sandbox, None, "stopped by request"),
         SandboxState::Pending | SandboxState::Starting => {
-            return Err(wrong_state(sandbox, "only a running one can be stopped"));
+            return Err(wrong_state(
+                sandbox,
+                "only a running sandbox can be stopped",
+            ));
         }
         _ => {}
     }
@@ -130,11 +135,11 @@ pub(super) fn start(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection
     let sandbox = known(d, id)?;
     let node = match (sandbox.state, sandbox.node) {
         (SandboxState::Stopping, _) => {
-            return Err(wrong_state(sandbox, "start it when that is done"));
+            return Err(wrong_state(sandbox, "start it after it has stopped"));
         }
         (state, _) if !state.is_final() => return Ok(Reply::Ok),
         (_, Some(node)) if sandbox.is_kept() => node,
-        _ => return Err(wrong_state(sandbox, "its files are gone")),
+        _ => return Err(wrong_state(sandbox, "its files no longer exist")),
     };
     match sandbox.is_parked() {
         true => {
@@ -177,11 +182,11 @@ pub(super) fn leave_with(d: &mut Draft<'_>, node: &NodeRecord) -> Result<(), Rej
             return Err(Rejection::new(
                 Reason::WrongState,
                 format!(
-                    "node {name} has the files of the stopped sandbox {id}; copy what is to stay, then: prismctl sandbox rm {id}"
+                    "node {name} holds the files of the stopped sandbox {id}; copy any files you need, then run: prismctl sandbox rm {id}"
                 ),
             ));
         }
-        let message = format!("its files went with node {name}, which was removed");
+        let message = format!("its files were lost when node {name} was removed");
         d.event(
             "sandbox.deleted",
             Subject::Sandbox(id),
@@ -251,7 +256,7 @@ fn tell_deleted(d: &mut Draft<'_>, id: SandboxId) {
         "sandbox.deleted",
         Subject::Sandbox(id),
         None,
-        "its files are removed".to_owned(),
+        "its files were removed".to_owned(),
     );
 }
 
@@ -308,7 +313,7 @@ pub(super) fn set_timeout(
 ) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     if !sandbox.holds_name() {
-        return Err(wrong_state(sandbox, "its time cannot be extended"));
+        return Err(wrong_state(sandbox, "its lifetime cannot be extended"));
     }
     if sandbox.expires != until {
         d.changes.push(Change::Sandbox(SandboxRecord {
@@ -361,11 +366,11 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
         }
         SandboxStatus::Exited(report) => match report.failure() {
             None => {
-                let message = "it ended by itself".to_owned();
+                let message = "the sandbox exited".to_owned();
                 end(d, sandbox, SandboxState::Stopped, None, message);
             }
             Some(Reason::Cancelled) => {
-                let message = "all work on its node was ended".to_owned();
+                let message = "all work on its node was stopped".to_owned();
                 end(
                     d,
                     sandbox,
@@ -377,14 +382,14 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
             Some(reason) => {
                 let detail: String = report.detail.chars().take(300).collect();
                 let message = match detail.is_empty() {
-                    true => format!("it died: {reason}"),
-                    false => format!("it died: {reason}: {detail}"),
+                    true => format!("the sandbox failed: {reason}"),
+                    false => format!("the sandbox failed: {reason}: {detail}"),
                 };
                 end(d, sandbox, SandboxState::Failed, Some(reason), message);
             }
         },
         SandboxStatus::Gone => {
-            let message = "it does not run on its node any more".to_owned();
+            let message = "the sandbox is no longer running on its node".to_owned();
             let reason = Some(Reason::Lost);
             end(d, sandbox, SandboxState::Failed, reason, message);
         }

@@ -1,4 +1,4 @@
-//! Secrets are set and removed.
+//! Sets and removes secrets.
 
 use prism_types::{Name, Reason, Rejection};
 
@@ -22,7 +22,7 @@ pub(super) fn set(d: &mut Draft<'_>, new: &SecretRecord) -> Result<Reply, Reject
     {
         return Err(Rejection::new(
             Reason::Invalid,
-            format!("namespace {namespace} has {SECRETS_MAX} secrets, as many as it may"),
+            format!("namespace {namespace} has reached the limit of {SECRETS_MAX} secrets"),
         ));
     }
     d.event(

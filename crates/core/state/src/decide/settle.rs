@@ -1,5 +1,5 @@
-//! What follows from a decision for the jobs it touched: too many failures, a sweep's aggregate without input, lanes that
-//! shrink with the work, the end of a job, and what waited for it.
+//! Updates the jobs that a decision touched: failure limits, aggregates without input, unused concurrency slots,
+//! completion and dependent jobs.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         .message
         .replacen(super::objective::NO_BEST, "no best: ", 1);
     if state == JobState::Completed && completed < tasks && record.message.is_empty() {
-        record.message = format!("{} beams were left out on request", tasks - completed);
+        record.message = format!("{} beams were skipped on request", tasks - completed);
     }
     let is_told = !record.message.is_empty() && !record.message.starts_with(finish::DOUBT);
     if !is_told && state != JobState::Completed {
@@ -130,10 +130,7 @@ pub(super) fn cut_off_by(record: &JobRecord, name: &Name) -> String {
     if record.cancel == Some(Reason::DependencyFailed) {
         return record.message.clone();
     }
-    let ended = format!(
-        "it was to run after job {name}, which ended as {}",
-        record.state
-    );
+    let ended = format!("it depends on job {name}, which ended as {}", record.state);
     match record.message.is_empty() {
         true => ended,
         false => format!("{ended}: {}", record.message),

@@ -1,8 +1,5 @@
-//! Jobs whose tasks never run twice at the same time: a task that was given up without its node's word waits until the node's lease,
-//! which nobody has renewed since, is over for sure.
-//!
-//! The node ends such a run by itself before that. What holds it back is a due time in the state, so every leader sees it; and since
-//! leaders' clocks may differ, a new one begins the wait anew.
+//! Single-instance jobs: a lost task is retried only after its node's lease has expired, by which time the node has
+//! killed it. The deadline is stored, and a new leader restarts the wait because clocks may differ.
 
 use prism_types::{JobId, LEASE_GRACE, LEASE_WAIT, Millis, Reason, StopCause, TaskState};
 

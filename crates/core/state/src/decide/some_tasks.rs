@@ -1,4 +1,4 @@
-//! Ending single tasks of a job, while the others go on.
+//! Cancels individual tasks while the rest of the job continues.
 
 use prism_types::{JobId, Reason, Rejection, TaskState};
 
@@ -51,13 +51,13 @@ pub(super) fn cancel(d: &mut Draft<'_>, id: JobId, tasks: &[u32]) -> Result<Repl
     }
     if !any {
         let one = if tasks.len() == 1 {
-            "the task is"
+            "the task has"
         } else {
-            "these tasks are"
+            "these tasks have"
         };
         return Err(Rejection::new(
             Reason::WrongState,
-            format!("{one} over already; nothing was changed"),
+            format!("{one} already finished; nothing was changed"),
         ));
     }
     settle::stop(d, id, placed, Reason::Cancelled);

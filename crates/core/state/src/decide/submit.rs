@@ -1,4 +1,4 @@
-//! Jobs and sweeps: acceptance.
+//! Validates and accepts submitted jobs and sweeps.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -116,13 +116,15 @@ fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
     if state.jobs.contains_key(&s.id) {
         return Err(Rejection::new(
             Reason::Conflict,
-            format!("there is a job {} already", s.id),
+            format!("job {} already exists", s.id),
         ));
     }
     if state.index.unfinished >= UNFINISHED_MAX {
         return Err(Rejection::retryable(
             Reason::Overloaded,
-            format!("{UNFINISHED_MAX} jobs are not over yet; wait for some, or cancel some"),
+            format!(
+                "the limit of {UNFINISHED_MAX} active jobs has been reached; wait for some to finish, or cancel some"
+            ),
         ));
     }
     check_spec(state, s)
@@ -145,7 +147,7 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
         ));
     }
     if s.spec.concurrency == Some(0) {
-        return invalid("concurrency is 0; expected 1 or more, or nothing for no limit".to_owned());
+        return invalid("concurrency is 0; expected 1 or more, or omit it for no limit".to_owned());
     }
     super::namespace::admit_job(state, &s.spec)?;
     let missing = files_of(&s.spec).find(|file| {
@@ -155,7 +157,7 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
     match missing {
         None => Ok(()),
         Some(file) => invalid(format!(
-            "the content of {} ({}) was not sent, and the cluster does not have it",
+            "the content of {} ({}) was not uploaded, and the cluster does not have it",
             file.path, file.sha256
         )),
     }
@@ -225,7 +227,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<After, Rejection> {
                 Some(last) => Rejection::new(
                     Reason::NotFound,
                     format!(
-                        "nothing is left of group {text}: {}",
+                        "all jobs of group {text} were removed: {}",
                         last.rejection().message
                     ),
                 ),
@@ -241,7 +243,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<After, Rejection> {
     if after.needed.len() + after.anyhow.len() > AFTER_MAX {
         return Err(Rejection::new(
             Reason::Invalid,
-            format!("after: names more than {AFTER_MAX} jobs; wait for fewer"),
+            format!("after: refers to more than {AFTER_MAX} jobs; use fewer dependencies"),
         ));
     }
     Ok(after)

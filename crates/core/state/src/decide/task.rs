@@ -1,4 +1,4 @@
-//! Tasks on nodes: started, given back, lost.
+//! Handles tasks that start, fail, are requeued or are lost.
 
 use prism_spec::JobSpec;
 use prism_types::{
@@ -105,7 +105,7 @@ pub(super) fn give_back(d: &mut Draft<'_>, id: JobId, index: u32, why: GiveBack)
             job.set(index, cell.queued());
         }
         (None, GiveBack::Lost) => {
-            let record = without_report(index, cell, no, now, "its node or supervisor went away");
+            let record = without_report(index, cell, no, now, "its node or supervisor was lost");
             lost(d, id, cell, record, Known::Silent);
         }
     }
@@ -178,7 +178,7 @@ pub(super) fn failed(
     let index = record.index;
     if failures > spec.retries {
         end(d, id, cell, record, TaskState::Failed, Some(why));
-        let message = format!("attempt {}: {detail}; it is not tried again", cell.attempt);
+        let message = format!("attempt {}: {detail}; no retries left", cell.attempt);
         return failure_event(d, id, index, "task.failed", why, message);
     }
     let wait = backoff::wait(
@@ -272,14 +272,14 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
             format!("exit code {}", prism_types::exit_text(n))
         }
         (Reason::Signal, ExitStatus::Signal(n)) => {
-            format!("ended by {}", prism_types::signal_text(n))
+            format!("killed by {}", prism_types::signal_text(n))
         }
         (Reason::OutOfMemory, _) if report.detail.contains(prism_types::RAN_OUT) => {
-            "killed for memory".to_owned()
+            "killed by a memory shortage".to_owned()
         }
         (Reason::OutOfMemory, _) => "hit its memory limit".to_owned(),
         (Reason::DiskExceeded, _) => "hit its disk limit".to_owned(),
-        (Reason::Timeout, _) => "out of time".to_owned(),
+        (Reason::Timeout, _) => "timed out".to_owned(),
         (Reason::StartFailed, _) => "could not be started".to_owned(),
         _ => why.to_string(),
     };

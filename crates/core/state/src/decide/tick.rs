@@ -1,4 +1,4 @@
-//! What time alone brings about. Bounded per tick, so that no tick is long; the next one goes on.
+//! Processes deadlines. Work per tick is bounded, and the next tick handles the rest.
 
 use std::sync::Arc;
 
@@ -43,11 +43,11 @@ pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
                         group: None,
                         namespace: dead.spec.namespace.clone(),
                         at: now,
-                        why: "with its files, an hour after its lifetime was over".to_owned(),
+                        why: "with its files, an hour after its lifetime expired".to_owned(),
                     }));
                 }
             }
-            Some(alive) => sandbox::stop(d, alive, Some(Reason::Expired), "its time is over"),
+            Some(alive) => sandbox::stop(d, alive, Some(Reason::Expired), "its lifetime expired"),
             None => {}
         }
     }

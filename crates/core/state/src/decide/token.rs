@@ -1,4 +1,4 @@
-//! Tokens: stored by the digest of their secret, and forgotten.
+//! Creates and revokes API tokens. Only a digest of each secret is stored.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) fn create(
     if !(1..=100).contains(&new.name.chars().count()) {
         return Err(Rejection::new(
             Reason::Invalid,
-            "a token's name has 1 to 100 characters",
+            "a token name must be 1 to 100 characters long",
         ));
     }
     if let Some(by) = by {
@@ -33,7 +33,7 @@ pub(super) fn create(
     if taken || d.state.index.token_by_hash.contains_key(&new.hash) {
         return Err(Rejection::new(
             Reason::Conflict,
-            "there is such a token already",
+            "this token already exists",
         ));
     }
     forget_expired(d);
@@ -42,11 +42,11 @@ pub(super) fn create(
     if living >= TOKENS_MAX {
         return Err(Rejection::new(
             Reason::Overloaded,
-            format!("there are {TOKENS_MAX} tokens; revoke some first"),
+            format!("the limit of {TOKENS_MAX} tokens has been reached; revoke some first"),
         ));
     }
     let id = new.id;
-    let message = format!("token {:?} made: {}", new.name, rights(&new, d.now));
+    let message = format!("token {:?} created: {}", new.name, rights(&new, d.now));
     d.changes.push(Change::Token(new));
     d.event("token.created", Subject::Token(id), None, message);
     Ok(Reply::TokenCreated { id })
@@ -80,20 +80,23 @@ pub fn reaches_node(
     paths: &[VolumeSpec],
     attached: &Attachments,
 ) -> Option<String> {
-    let as_account = |what: &str| Some(format!("{what} has the rights of the node's own account"));
+    let as_account = |what: &str| {
+        Some(format!(
+            "{what} has the permissions of the node's user account"
+        ))
+    };
     if isolation == IsolationSpec::None {
         as_account("a job with `isolation: none`")
     } else if !paths.is_empty() {
         as_account("a job with `volumes`")
     } else if !attached.paths.is_empty() {
-        as_account("a volume by its `path`")
+        as_account("a volume mounted by `path`")
     } else if let Some(rule) = attached.network.iter().find(|rule| rule.opens_private()) {
         Some(format!(
-            "network: {rule} is a way into the node's own network"
+            "network: {rule} gives access to the node's private network"
         ))
     } else {
-        (!attached.publish.is_empty())
-            .then(|| "`publish` takes a port of the node itself".to_owned())
+        (!attached.publish.is_empty()).then(|| "`publish` opens a port on the node".to_owned())
     }
 }
 
@@ -109,7 +112,7 @@ fn needs_plain(d: &Draft<'_>, why: Option<String>) -> Result<(), Rejection> {
     Err(Rejection::new(
         Reason::Forbidden,
         format!(
-            "{why}, which no role gives: the token {:?} would have to be made with `prismctl token create --allow-plain`",
+            "{why}, which the token {:?} does not allow: use a token created with `prismctl token create --allow-plain`",
             actor.name
         ),
     ))
@@ -132,11 +135,11 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
     let end = match token.expires {
         // A request has taken a moment by now.
         Some(at) if at > now => format!(
-            "good for {}",
+            "valid for {}",
             Millis((at.0 - now.0).div_ceil(1_000).saturating_mul(1_000))
         ),
         Some(_) => "expired".to_owned(),
-        None => "without an end".to_owned(),
+        None => "never expires".to_owned(),
     };
     let scope = &token.scope;
     format!(
@@ -144,7 +147,11 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
         only("namespaces", scope.namespaces.as_ref()),
         only("resources", scope.nouns.as_ref()),
         only("verbs", scope.verbs.as_ref()),
-        if token.plain { ", plain tasks" } else { "" }
+        if token.plain {
+            ", unsandboxed tasks"
+        } else {
+            ""
+        }
     )
 }
 
@@ -155,19 +162,19 @@ fn may_make(d: &Draft<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejecti
     let Some(maker) = maker else {
         return Err(Rejection::new(
             Reason::Forbidden,
-            "only an administrator's token that is good makes others",
+            "only a valid administrator token can create tokens",
         ));
     };
     if !maker.scope.covers(&new.scope) {
         return Err(Rejection::new(
             Reason::Forbidden,
-            "the token would be for more than the one that makes it; name namespaces, resources and verbs that are within yours",
+            "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
         ));
     }
     if new.plain && !d.state.may_run_plain(maker) {
         return Err(Rejection::new(
             Reason::Forbidden,
-            "the token would run plain tasks, which the one that makes it may not; a server's own token may",
+            "your token cannot run unsandboxed tasks, so it cannot grant that permission; use a server's own token",
         ));
     }
     let outlives = maker
@@ -176,7 +183,7 @@ fn may_make(d: &Draft<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejecti
     if outlives {
         return Err(Rejection::new(
             Reason::Forbidden,
-            "the token would outlive the one that makes it; let it expire earlier",
+            "the new token would outlive yours; give it an earlier expiry",
         ));
     }
     Ok(())

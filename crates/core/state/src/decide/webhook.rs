@@ -1,4 +1,4 @@
-//! Webhooks are set, advanced and removed.
+//! Sets and removes webhooks and records their delivery progress.
 
 use prism_types::{Id, Name, Reason, Rejection};
 
@@ -26,7 +26,7 @@ pub(super) fn set(d: &mut Draft<'_>, new: &WebhookRecord) -> Result<Reply, Rejec
             >= WEBHOOKS_MAX =>
         {
             let why =
-                format!("namespace {namespace} has {WEBHOOKS_MAX} webhooks, as many as it may");
+                format!("namespace {namespace} has reached the limit of {WEBHOOKS_MAX} webhooks");
             return Err(Rejection::new(Reason::Invalid, why));
         }
         None => record.progress.next = d.state.meta().events_next,
@@ -57,7 +57,7 @@ pub(super) fn advance(d: &mut Draft<'_>, id: Id, progress: &WebhookProgress) -> 
             &old.namespace,
             "webhook.dropped",
             Subject::Namespace(old.namespace.clone()),
-            format!("webhook {} gave up {why}", old.name),
+            format!("webhook {} dropped {why}", old.name),
         );
     }
     d.changes.push(Change::Webhook(Box::new(WebhookRecord {

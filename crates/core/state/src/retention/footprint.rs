@@ -1,4 +1,5 @@
-//! What the jobs of each namespace take of a server's memory: counted by `apply`, and after a load from the stored results.
+//! Tracks the server memory used by each namespace's jobs. Updated by `apply`, and rebuilt from stored results after a
+//! load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How long finished work is kept, what it takes meanwhile, and what is remembered of it afterwards.
+//! Retention of finished work: policies, memory accounting and tombstones.
 
 mod footprint;
 mod removed;

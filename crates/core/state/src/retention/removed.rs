@@ -1,4 +1,4 @@
-//! What is remembered of a thing that was removed, so that who asks for it is told when and why.
+//! Tombstones, which let a lookup report when and why a resource was removed.
 
 use prism_types::{Id, JobState, Name, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The rule: by age, count and size. A namespace's own word counts above the cluster's, and that above the defaults.
+//! Retention limits by age, count and size. Namespace settings override cluster settings, which override the defaults.
 
 use prism_types::{Bytes, Millis, Name, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -45,13 +45,13 @@ impl Retention {
         // Elsewhere that is seconds; here it is meant as days, and what is removed is gone.
         if text.trim().parse::<f64>().is_ok() {
             return Err(format!(
-                "it needs a unit, as in {}d, or `forever`",
+                "expected a duration with a unit, such as {}d, or `forever`",
                 text.trim()
             ));
         }
         match prism_types::parse_duration(text) {
             Ok(age) if age.0 >= 1_000 => Ok(age),
-            Ok(_) => Err("at least 1s, or `forever`".to_owned()),
+            Ok(_) => Err("expected at least 1s, or `forever`".to_owned()),
             Err(why) => Err(format!("{why}, or `forever`")),
         }
     }

@@ -1,4 +1,4 @@
-//! A small world for tests: a state, the keys and values that a store would hold, and short words for commands.
+//! Test fixture with a state, an in-memory store and shorthand for commands.
 #![allow(
     dead_code,
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Random sweeps, and beside them a plain model of best, order and stops, written from the guide.
+//! Compares random sweeps with a reference model of the documented ranking and early stopping.
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};

@@ -1,4 +1,4 @@
-//! Searches that learn, extensions, budgets, and the best in the next job.
+//! Tests adaptive searches, extensions, budgets and passing best values to dependent jobs.
 
 use std::collections::BTreeSet;
 
@@ -422,7 +422,12 @@ fn a_beam_that_had_its_time_twice_is_named() {
         });
         w.pass(1);
     }
-    assert!(w.job(job).record().message.contains("whole time again"));
+    assert!(
+        w.job(job)
+            .record()
+            .message
+            .contains("restarted with a later attempt")
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Lines that shells, interpreters and build tools write beside or after the error itself.
+//! Recognises the noise that shells, interpreters and build tools print around an error.
 
 /// How they begin.
 const BEGIN: &[&str] = &[

@@ -1,4 +1,4 @@
-//! Words by which a line of any program shows that it is about an error.
+//! Keywords that identify an error line in any program's output.
 
 use super::beside::is_beside;
 

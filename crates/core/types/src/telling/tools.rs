@@ -1,4 +1,4 @@
-//! Where in their last words the tools that people know name the error.
+//! Locates the error in the output of well-known tools.
 
 use super::beside::{is_bare_stop, is_beside, is_usage};
 use super::marks;

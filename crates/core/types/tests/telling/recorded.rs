@@ -1,4 +1,4 @@
-//! What real tools printed when they failed, and the line that says why. Each begins with how it was called.
+//! Recorded output of failing tools, with each command and its expected error line.
 
 pub const RECORDED: &[(&str, &str, &str)] = &[
     // Compilers: the first error, and not what follows from it.

@@ -1,5 +1,5 @@
-//! What follows from a decision once it is durable: messages to workers. Losing one loses nothing, since every session starts
-//! from the state; so a worker that does not keep up is disconnected rather than waited for.
+//! Sends messages to workers once a decision is durable. Every session starts by reconciling with
+//! the state, so lost messages are harmless and a slow worker is simply disconnected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +101,7 @@ impl Control {
         };
         // A worker that went away ends its session itself.
         if matches!(e, mpsc::error::TrySendError::Full(_)) {
-            tracing::warn!(%node, "a worker does not keep up with its messages; its session starts over");
+            tracing::warn!(%node, "worker cannot keep up with its messages; restarting its session");
         }
         drop(sessions);
         self.end_session(node);
@@ -177,7 +177,7 @@ impl Control {
             match self.blob(&sha).await {
                 Some(content) => blobs.push((sha, content)),
                 None => {
-                    tracing::error!(%job, sha, "the content of a file is not in the store; its tasks will miss it")
+                    tracing::error!(%job, sha, "a job file is missing from the store; its tasks will not receive it")
                 }
             }
         }

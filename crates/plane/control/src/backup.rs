@@ -1,4 +1,4 @@
-//! A copy of the cluster's state at one revision, while writes go on.
+//! Backs up the cluster state at a single revision without blocking writes.
 
 use std::io::Write;
 
@@ -13,7 +13,7 @@ use crate::Control;
 const PAGE: usize = 256;
 
 fn unread(why: &StoreError) -> Rejection {
-    let why = format!("the state cannot be read for a backup: {why}; repeat it");
+    let why = format!("cannot read the cluster state for a backup: {why}; try again");
     Rejection::retryable(Reason::NotLeader, why)
 }
 
@@ -29,7 +29,7 @@ impl Control {
     {
         let (ms, cluster) = (self.now().0, self.read(|s| s.cluster()).await);
         let cluster = cluster.ok_or_else(|| {
-            Rejection::retryable(Reason::NotLeader, "the cluster has no id yet; repeat it")
+            Rejection::retryable(Reason::NotLeader, "the cluster has no id yet; try again")
         })?;
         let pin = self.shared.store.snapshot().map_err(|why| unread(&why))?;
         // What was pinned is the truth: another server may lead by now.
@@ -42,7 +42,7 @@ impl Control {
         };
         let written = tokio::task::spawn_blocking(move || copy(&pin, sink, head));
         written.await.unwrap_or_else(|_| {
-            let why = "a defect ended the backup; nothing was changed";
+            let why = "the backup failed with an internal error; nothing was changed";
             Err(Rejection::new(Reason::Internal, why))
         })
     }

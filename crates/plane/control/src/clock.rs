@@ -1,5 +1,6 @@
-//! Time for decisions. It is carried by the monotonic clock, and follows a step of the time of day only when the leader has decided to, together
-//! with the deadlines in the state ([`prism_state::Command::StepClock`]). Leases go by the steady time, which never steps.
+//! The leader's clock. It advances monotonically and follows a wall-clock jump only through
+//! [`prism_state::Command::StepClock`], which also shifts the stored deadlines. Leases use steady
+//! time, which never jumps.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! Why the leader cannot start or had to stop.
+//! Errors that prevent the leader from starting or force it to stop.
 
 use prism_state::Corrupt;
 use prism_store::StoreError;
@@ -8,7 +8,7 @@ use prism_store::StoreError;
 #[non_exhaustive]
 pub enum ControlError {
     /// The store said no.
-    #[error("the store refused; nothing more is decided until the server is started again")]
+    #[error("the store returned an error; this server accepts no changes until it is restarted")]
     Store(#[source] StoreError),
     /// What is stored cannot be read as state.
     #[error(
@@ -19,6 +19,6 @@ pub enum ControlError {
     #[error("{0}")]
     TakenOut(String),
     /// The state was replaced by that of a backup: it is to be loaded anew.
-    #[error("the state was replaced by that of a backup")]
+    #[error("the cluster state was restored from a backup")]
     Replaced,
 }

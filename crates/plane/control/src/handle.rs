@@ -1,4 +1,5 @@
-//! The handle that the gateway and the sessions hold: propose, read, look at live nodes.
+//! The handle through which the gateway and sessions propose commands, read state and reach
+//! connected nodes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -188,16 +189,14 @@ impl Control {
             let refuse = |why: &dyn std::fmt::Display| {
                 Rejection::retryable(
                     Reason::NotLeader,
-                    format!(
-                        "another server may lead the cluster by now ({why}): repeat the request"
-                    ),
+                    format!("this server may no longer be the leader ({why}); retry the request"),
                 )
             };
             let held = self.shared.store.confirm(self.shared.fence).await;
             held.map_err(|why| refuse(&why))?;
             // Set before the state is given up that a commit has failed for; whoever has read it since sees this too.
             if self.shared.over.load(Ordering::SeqCst) {
-                return Err(refuse(&"this one has stopped deciding"));
+                return Err(refuse(&"its leader loop has stopped"));
             }
             Ok(())
         })
@@ -379,7 +378,7 @@ impl Control {
 pub(crate) fn gone() -> Rejection {
     Rejection::retryable(
         Reason::NotLeader,
-        "this server has stopped deciding; nothing was changed: start prismd again and repeat the request",
+        "this server no longer accepts changes; nothing was changed: restart prismd and retry the request",
     )
 }
 
@@ -387,6 +386,6 @@ pub(crate) fn gone() -> Rejection {
 pub(crate) fn stopped() -> Rejection {
     Rejection::unknown(
         Reason::NotLeader,
-        "this server stopped before it answered; the request may or may not have been carried out: repeat it with the same idempotency key",
+        "this server stopped before responding; the request may or may not have been applied: retry it with the same idempotency key",
     )
 }

@@ -1,7 +1,6 @@
-//! The leader loop: takes proposals in batches, decides each against the state in memory, places what waits, commits all of it
-//! as one batch, and only then answers and acts.
-//!
-//! The state is changed before the commit and locked until it is durable, so no reader ever sees what may be lost.
+//! The leader loop: applies a batch of proposals in memory, schedules queued work, commits, and
+//! only then replies and notifies workers. The state stays locked until the commit is durable, so
+//! readers never see changes that could be lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -273,7 +272,7 @@ impl Leader {
         if postpone {
             tracing::warn!(
                 ms = since.as_millis(),
-                "this leader was held up; nodes are judged at the next look"
+                "the leader stalled; postponing the node heartbeat check"
             );
             return;
         }
@@ -285,7 +284,7 @@ impl Leader {
                 .read(|s| late_nodes(s, &control, started, now))
                 .await;
             for (id, state) in late {
-                tracing::warn!(node = %id, %state, "a node is not heard of");
+                tracing::warn!(node = %id, %state, "node missed its heartbeats");
                 if state == NodeState::Offline {
                     let runs = control.read(|s| s.node(id).map_or(0, prism_state::Node::tasks));
                     control.note_lost(id, runs.await.max(1));
@@ -380,7 +379,7 @@ impl Leader {
         };
         let heard = self.control.heard(*id).unwrap_or_default();
         let silent = self.control.steady().since(heard.max(self.started)).0;
-        let why = format!("node {id} was heard of {silent} ms ago, and is not given up");
+        let why = format!("node {id} was last seen {silent} ms ago, so it is not marked offline");
         (silent < OFFLINE_AFTER_MS).then(|| Rejection::new(Reason::WrongState, why))
     }
 
@@ -477,7 +476,7 @@ impl Round {
         match prism_state::decide(state, command, now) {
             Ok(changes) => self.take(state, changes.changes, changes.actions),
             Err(e) => {
-                tracing::error!(error = %e, ?command, "the core refused what the leader itself asked")
+                tracing::error!(error = %e, ?command, "an internal command from the leader was rejected")
             }
         }
     }
@@ -508,7 +507,7 @@ fn undone(why: &ControlError) -> Option<Rejection> {
         StoreError::Unavailable { .. } => Reason::NotLeader,
         _ => return None,
     };
-    let message = format!("{error}; what runs goes on");
+    let message = format!("{error}; running work continues");
     Some(Rejection::retryable(reason, message))
 }
 

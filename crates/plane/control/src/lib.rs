@@ -1,7 +1,6 @@
-//! The leader: one loop around the pure core, worker sessions, leases. It decides nothing itself and touches no file.
-//!
-//! Tasks: the leader loop ([`Leader::run`], the single writer: decide, apply, commit, answer, act), one reader for each
-//! worker session, and a lease timer within the loop. Proposals reach the loop through one bounded queue.
+//! The control plane: the leader loop, worker sessions and leases. [`Leader::run`] is the single
+//! writer, fed by one bounded queue, and each session has one reader task. Decisions belong to the
+//! pure core, and this crate opens no files.
 
 #![forbid(unsafe_code)]
 

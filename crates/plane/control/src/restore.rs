@@ -1,8 +1,6 @@
-//! Restoring a backup into a cluster that has nothing in it: all of it or nothing, whatever happens meanwhile.
-//!
-//! A marker is committed first, then what an empty cluster has nothing of, in pieces, and at last, in one batch, the rest of the state
-//! together with the end of the marker. Whoever takes the leadership and finds the marker removes what was written so far. The leader
-//! does it between two rounds, and starts anew from the store when it is done.
+//! Restores a backup into an empty cluster atomically, between two leader rounds. It commits a
+//! marker, then the bulk data in batches, then the remaining state together with the marker's
+//! removal. A new leader that finds the marker deletes the partial data.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Seek};
@@ -73,7 +71,7 @@ fn invalid(why: impl std::fmt::Display) -> Rejection {
 }
 
 fn defect() -> Rejection {
-    let why = "the state in the backup makes no sense, and a defect shows it; nothing was changed";
+    let why = "loading the state in the backup caused an internal error; nothing was changed";
     Rejection::new(Reason::Internal, why)
 }
 
@@ -91,15 +89,17 @@ fn check(mut source: Box<dyn Source>) -> Result<Checked, Rejection> {
         let known = |prefix: &&str| key.starts_with(prefix.as_bytes());
         if !BACKUP_PREFIXES.iter().any(known) {
             let shown: String = String::from_utf8_lossy(&key).chars().take(100).collect();
-            return Err(invalid(format!("{shown:?} does not belong in one")));
+            return Err(invalid(format!("it contains the unexpected key {shown:?}")));
         }
         if key.len() + value.len() > MAX_BATCH_BYTES - BATCH {
-            return Err(invalid("a value in it is larger than the store takes"));
+            return Err(invalid(
+                "it contains a value that exceeds the store's size limit",
+            ));
         }
         if key.starts_with(b"events/") {
             bytes += key.len() + value.len();
             if bytes > EVENTS {
-                return Err(invalid("it has more events than a cluster keeps"));
+                return Err(invalid("its events exceed the size limit of the event log"));
             }
             prism_state::decode_event(&key, &value).map_err(invalid)?;
             events.insert(key, value);
@@ -155,7 +155,9 @@ pub(crate) async fn sweep(store: &dyn Store, fence: Fence) -> Result<(), Control
     if marker.map_err(ControlError::Store)?.is_none() {
         return Ok(());
     }
-    tracing::warn!("a restore broke off: what it had written is removed, and the cluster is empty");
+    tracing::warn!(
+        "a restore was interrupted; removing the partial data, which leaves the cluster empty"
+    );
     for prefix in RESTORED_FIRST {
         let range = KeyRange::prefix(*prefix);
         loop {
@@ -220,7 +222,7 @@ impl Leader {
             let bytes: usize = made.last.iter().map(pair_bytes).sum();
             match bytes + BATCH > MAX_BATCH_BYTES {
                 true => Err(invalid(
-                    "its tokens, events and keys are too many to be written at once",
+                    "it has too many tokens, events and keys to write in one transaction",
                 )),
                 false => Ok(made),
             }

@@ -1,4 +1,4 @@
-//! Results as they are stored: batches by task block. Of several attempts only the one that the task ended with counts.
+//! Reads stored results, which are batched by task block. Only a task's final attempt counts.
 
 use prism_spec::BeamRow;
 use prism_state::{ResultRecord, decode_results, job_results_prefix};

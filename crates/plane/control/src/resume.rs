@@ -1,6 +1,6 @@
-//! How a worker's session begins: what it holds is found out and settled with the state, and it is told what it does not know.
-//!
-//! A worker either lists all that it holds, or sums it up; then only what differs from the state is named ([`prism_link::resume`]).
+//! Reconciles a worker's tasks and sandboxes with the cluster state when its session starts. The
+//! worker sends either a full list or a summary, in which case only the differences are exchanged
+//! ([`prism_link::resume`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -117,15 +117,20 @@ impl Control {
             Compared::Known(items) => return Ok(Held::summed(items)),
             Compared::Differs(comparison) => comparison,
         };
-        let gone = || Rejection::retryable(Reason::Lost, "it went away while it was greeted");
+        let gone = || {
+            Rejection::retryable(
+                Reason::Lost,
+                "the worker disconnected during the session handshake",
+            )
+        };
         let question = ToWorker::Compare(comparison.sums());
         end.to_worker.send(question).await.map_err(|_| gone())?;
         let said = tokio::time::timeout(ANSWER_WAIT, end.from_worker.recv());
         let answer = match said.await {
             Ok(Some(ToControl::Held(answer))) => *answer,
             Ok(None) => return Err(gone()),
-            Ok(Some(_)) => return Err(invalid("it says something else when it is asked")),
-            Err(_) => return Err(invalid("it does not say in time what it holds")),
+            Ok(Some(_)) => return Err(invalid("it sent an unexpected message")),
+            Err(_) => return Err(invalid("it did not respond in time")),
         };
         let news = &answer.holdings;
         let unseen = |t: &&(TaskRef, Holding)| !comparison.sees(Item::Task(t.0, Phase::Running));
@@ -139,7 +144,7 @@ impl Control {
         let news = news.collect();
         let items = comparison.settle(&answer);
         let items = items.map_err(|why| invalid(&why.to_string()))?;
-        tracing::debug!(%node, holds = items.len(), buckets = answer.buckets.len(), "a node holds something else than the state says");
+        tracing::debug!(%node, holds = items.len(), buckets = answer.buckets.len(), "the work on a node differs from the cluster state");
         Ok(Held {
             started,
             news,
@@ -185,7 +190,8 @@ impl Control {
     }
 
     fn lost(&self, task: TaskRef) -> TaskResult {
-        let detail = "the node came back without it: its supervisor and its records were gone";
+        let detail =
+            "the node reconnected without this task: its supervisor and task records were lost";
         let report = RunReport {
             cause: StopCause::Lost,
             ..RunReport::not_started(self.now(), detail)
@@ -383,6 +389,6 @@ impl Control {
 }
 
 fn invalid(what: &str) -> Rejection {
-    let what = format!("a session does not begin: the worker was asked what it holds, and {what}");
+    let what = format!("cannot start a session: the worker was asked to list its work, but {what}");
     Rejection::new(Reason::Invalid, what)
 }

@@ -1,5 +1,5 @@
-//! Has the rule for keeping carried out while this server leads, and tells it what the state cannot know: who reads which job, how much
-//! memory there is, and whether the clock can be believed.
+//! Runs the retention policy on the leader. Supplies the inputs that the state lacks: which jobs
+//! are being read, how much memory there is and whether the clock is trustworthy.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};

@@ -1,4 +1,5 @@
-//! Who leads: this server, another, or nobody that is known. Whoever needs the leader asks here at each request, because it changes.
+//! Tracks which server, if any, is the leader. Callers check on every request because leadership
+//! can change at any time.
 
 use std::sync::Arc;
 

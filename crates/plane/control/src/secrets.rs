@@ -1,5 +1,5 @@
-//! The keys that secrets are sealed with. Each server keeps them in files of its own, so they are in neither the store nor a backup; a leader
-//! gets them from any server, and gives them to all.
+//! Distributes the keys that encrypt secrets. Servers keep them in local files, so they are never
+//! in the store or a backup. The leader fetches a key from any server and copies it to all.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -104,13 +104,13 @@ impl Control {
         {
             return Err(Rejection::new(
                 Reason::Unsupported,
-                "a server runs a version of prismd without secrets; upgrade it first",
+                "a server runs a version of prismd that does not support secrets; upgrade it first",
             ));
         }
         if self.give_to_servers(&key).await <= servers.len() / 2 {
             return Err(Rejection::retryable(
                 Reason::Lost,
-                "too few servers have taken the key of secrets; nothing was changed, try again",
+                "too few servers have stored the encryption key for secrets; nothing was changed, try again",
             ));
         }
         Ok(key.seal(namespace.as_str(), name, value))
@@ -139,10 +139,9 @@ impl Control {
                 .filter(|_| attached.secrets.iter().any(|used| used.name == name))
                 .cloned()
         };
-        let secret = self
-            .read(find)
-            .await
-            .ok_or_else(|| format!("there is no secret {name}: prismctl secret set {name}"))?;
+        let secret = self.read(find).await.ok_or_else(|| {
+            format!("there is no secret {name}; create it with: prismctl secret set {name}")
+        })?;
         self.unseal(&secret.namespace, name, &secret.sealed).await
     }
 
@@ -168,11 +167,11 @@ impl Control {
                 }
                 Err(_) => {
                     return Err(format!(
-                        "the key of the secret {name} may be on a server that is not connected: try again when it is back, or set the secret again"
+                        "the encryption key for secret {name} may be on a server that is not connected: try again when it reconnects, or set the secret again"
                     ));
                 }
             }
         };
-        opened.ok_or_else(|| format!("no server has the key of the secret {name}: copy worker/keys/{id:016x} from the data directory of an earlier server, or set the secret again"))
+        opened.ok_or_else(|| format!("no server has the encryption key for secret {name}: copy worker/keys/{id:016x} from the data directory of a previous server, or set the secret again"))
     }
 }

@@ -1,4 +1,5 @@
-//! One worker's session: its greeting is reconciled with the state (`resume.rs`), then its reports become proposals.
+//! One worker's session: reconciles its handshake with the state (`resume.rs`), then turns its
+//! reports into proposals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,7 +87,7 @@ async fn greeting(end: &mut ControlEnd) -> Result<Option<Greeting>, Rejection> {
             summary: Some(resume.summary),
         })),
         Some(other) => {
-            let what = format!("a session begins with a greeting, not with {other:?}");
+            let what = format!("expected a handshake at the start of the session, found {other:?}");
             let what: String = what.chars().take(200).collect();
             Err(Rejection::new(Reason::Invalid, what))
         }
@@ -139,11 +140,11 @@ impl Control {
         let forbidden = |what: String| Err(Rejection::new(Reason::Forbidden, what));
         if hello.node != member {
             let node = hello.node;
-            return forbidden(format!("node {member} says that it is node {node}"));
+            return forbidden(format!("node {member} claims to be node {node}"));
         }
         let record = self.read(|s| s.member(member).cloned()).await;
         let Some(record) = record else {
-            return forbidden(format!("node {member} is no member of this cluster"));
+            return forbidden(format!("node {member} is not a member of this cluster"));
         };
         // A server runs work too, under the name that it joined with.
         if record.name != hello.name {
@@ -280,7 +281,7 @@ impl Control {
                     Ok(Some(p)) => pending.push(p),
                     Ok(None) => {}
                     Err(e) => {
-                        tracing::warn!(%node, error = %e, "a worker's session ends: its reports are not taken");
+                        tracing::warn!(%node, error = %e, "cannot accept a worker's reports; closing its session");
                         return;
                     }
                 }
@@ -331,7 +332,7 @@ impl Control {
                 return Ok(None);
             }
             ToControl::Resume(_) | ToControl::Held(_) => {
-                let what = "what a session begins with is said in the middle of it";
+                let what = "unexpected handshake message in an established session";
                 return Err(Rejection::new(Reason::Invalid, what));
             }
             ToControl::Started(tasks) => (Vec::new(), Command::Started { node, tasks }),
@@ -391,7 +392,7 @@ impl Control {
                     state: NodeState::Healthy,
                 };
                 if let Err(e) = self.propose(back, None).await {
-                    tracing::warn!(%node, error = %e, "could not note that a node is back");
+                    tracing::warn!(%node, error = %e, "could not mark a node healthy again");
                 }
             }
         }
@@ -412,10 +413,10 @@ impl Control {
         match tokio::time::timeout(CONFIRM_WAIT, self.confirm()).await {
             Ok(Ok(())) => self.tell(node, ToWorker::Renewed { sent }),
             Ok(Err(why)) => {
-                tracing::info!(%node, %why, "a lease is not renewed here");
+                tracing::info!(%node, %why, "node lease not renewed");
             }
             Err(_) => {
-                tracing::info!(%node, "a lease is not renewed: it is not known in time whether this server still leads")
+                tracing::info!(%node, "node lease not renewed: timed out confirming that this server is still the leader")
             }
         }
     }

@@ -1,4 +1,5 @@
-//! The snapshots of all nodes. The state has no record of them, so the nodes are asked: for lists, for the rule of keeping, and for quotas.
+//! Queries nodes for their snapshots, which the cluster state does not record. Used for listings,
+//! retention and quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -177,7 +178,10 @@ impl Control {
                         .await
                         .is_ok()
                 {
-                    let why = format!("by rule: it was not used for {}", age.in_days());
+                    let why = format!(
+                        "by the retention policy: it was not used for {}",
+                        age.in_days()
+                    );
                     tracing::info!(snapshot = id, "removed {why}");
                     let _leads_no_more = self.note_removed(&snapshot, why).await;
                 }

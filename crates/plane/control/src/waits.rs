@@ -1,5 +1,5 @@
-//! Waiting for one sandbox or job: who waits is woken by the commits that change it, and by no others. With many that wait, waking all of
-//! them at each commit would cost each of them more, the more there are.
+//! Change notifications for a single job or sandbox. A commit wakes only the waiters it affects,
+//! which avoids a thundering herd.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,5 @@
-//! What workers ask for. They only dial out, so contents go from one node to another through the leader.
+//! Serves workers' requests for secrets, images and files. Workers only make outbound connections,
+//! so the leader relays content between nodes.
 
 use std::sync::Arc;
 
@@ -123,7 +124,10 @@ impl Control {
         let Ok(turn) = turn else {
             return self.tell(
                 node,
-                ToWorker::Given(number, Err("it asks for too much at once".to_owned())),
+                ToWorker::Given(
+                    number,
+                    Err("the node has too many concurrent requests to the leader".to_owned()),
+                ),
             );
         };
         let control = self.clone();
@@ -136,7 +140,7 @@ impl Control {
                 Want::Image(owner) => control
                     .pull_for(node, owner)
                     .await
-                    .ok_or_else(|| "no other node can get it".to_owned()),
+                    .ok_or_else(|| "no other node can pull the image".to_owned()),
                 Want::Content(scope, image, query) => {
                     control.relay(node, scope, image, query).await
                 }
@@ -206,6 +210,6 @@ impl Control {
                 return Ok(answer);
             }
         }
-        Err("no node that is connected has all its files; submit it again, by HTTP after an upload to /contents".to_owned())
+        Err("no connected node has all of the job's files; resubmit the job (with the HTTP API, upload them to /contents first)".to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! A leader that could not commit: what it has in memory is told nobody.
+//! Tests that a leader never exposes state that it failed to commit.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! A backup is taken while writes go on; a restore is all or nothing, wherever it breaks off; hostile backups change nothing.
+//! Tests backups during writes, the atomicity of interrupted restores and the rejection of
+//! malformed backups.
 
 use std::collections::BTreeSet;
 use std::io::Cursor;

@@ -1,4 +1,4 @@
-//! `Accept` and `Accept-Encoding`, with their weights.
+//! Parses `Accept` and `Accept-Encoding` headers, including quality values.
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const LINES: &str = "application/x-ndjson";

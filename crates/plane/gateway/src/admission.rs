@@ -1,4 +1,5 @@
-//! Before work is accepted: its image gets a digest, its volumes are found or made, and what no node could ever run is refused.
+//! Admission checks for jobs and sandboxes: resolves the image digest, finds or creates volumes,
+//! and rejects work that no node could ever run.
 
 use prism_spec::{Attachments, ImageRef, IsolationSpec, NamedVolume};
 use prism_state::{NodeRecord, State, lacks, lacks_attached};
@@ -63,7 +64,7 @@ impl Work<'_> {
             && let Some(name) = app.control.read(is_there).await
         {
             return Err(Refusal::invalid(format!(
-                "secrets: namespace {} has no {name}: prismctl secret set {name} (runs without a server have their own)",
+                "secrets: namespace {} has no secret {name}; create it with: prismctl secret set {name} (local runs have separate secrets)",
                 self.namespace
             ))
             .detail("field", "secrets"));
@@ -121,7 +122,7 @@ impl Work<'_> {
                     .is_some()
             {
                 return Err(Refusal::invalid(format!(
-                    "volumes: {} is kept already: say `keep: true`, or take another name",
+                    "volumes: a persistent volume named {} already exists; set `keep: true` to use it, or choose another name",
                     volume.name
                 )));
             }
@@ -173,7 +174,7 @@ impl Work<'_> {
             };
             let size = (has.cpu.0 > 0 && !self.resources.fits(&has)).then(|| {
                 format!(
-                    "has only {} in all (`resources`)",
+                    "has only {} in total (`resources`)",
                     prism_scheduler::lacking(&self.resources, &has)
                 )
             });

@@ -1,4 +1,4 @@
-//! Answers of success, as HTTP responses.
+//! Builds successful HTTP responses.
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -18,7 +18,7 @@ pub(crate) fn json(value: &impl Serialize) -> Answered<Response<Body>> {
     let bytes = serde_json::to_vec(value).map_err(|e| {
         Refusal::new(
             prism_types::Reason::Internal,
-            format!("the answer cannot be written as JSON: {e}"),
+            format!("cannot encode the response as JSON: {e}"),
         )
     })?;
     Ok(of("application/json", bytes))

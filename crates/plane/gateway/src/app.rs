@@ -1,4 +1,4 @@
-//! What all handlers share, the router that the table makes, and which handler serves which operation.
+//! State shared by all handlers, the router built from the route table, and handler dispatch.
 
 use std::sync::Arc;
 
@@ -188,7 +188,7 @@ pub(crate) async fn to_the_end(
     work: impl Future<Output = Answered<Response<Body>>> + Send + 'static,
 ) -> Answered<Response<Body>> {
     tokio::spawn(work).await.unwrap_or_else(|_| {
-        let why = "the server broke off; whether it was done is not known";
+        let why = "the server aborted the request; it is not known whether it was applied";
         Err(Rejection {
             outcome: Outcome::Unknown,
             ..Rejection::new(Reason::Lost, why)

@@ -1,4 +1,5 @@
-//! A request as handlers see it: authenticated, its query checked, its body read within bounds.
+//! The request type passed to handlers: authenticated, with a validated query and a size-limited
+//! body.
 
 use bytes::Bytes;
 use prism_api::{Role, Route};
@@ -64,7 +65,7 @@ impl Ask {
             return Ok(());
         }
         let why = format!(
-            "there is no {text:?} in the namespace default, and one in {namespace}: say so with --namespace {namespace}, or name it by its id, {id}"
+            "{text:?} is in namespace {namespace}, not in the default namespace: pass --namespace {namespace}, or use its id, {id}"
         );
         Err(Refusal::new(Reason::Conflict, why))
     }
@@ -134,7 +135,7 @@ impl Ask {
             let text = e.to_string();
             let near = near_miss(&text);
             let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
-            let refusal = Refusal::invalid(format!("the request body: {text}{hint}"))
+            let refusal = Refusal::invalid(format!("invalid request body: {text}{hint}"))
                 .detail("line", e.line())
                 .detail("column", e.column());
             match near {
@@ -154,7 +155,7 @@ impl Ask {
             let hint = if names.is_empty() {
                 String::new()
             } else {
-                format!("; its query takes {}", names.join(", "))
+                format!("; its query parameters are {}", names.join(", "))
             };
             Err(Refusal::new(
                 Reason::Invalid,

@@ -1,7 +1,6 @@
-//! Tokens: `pt_<id>_<secret><check>`, of which only the SHA-256 of the secret is kept, compared in constant time.
-//!
-//! The check is the begin of the SHA-256 of all before it, so that a cut or mistyped copy is told from a wrong one, and a scanner
-//! from chance. Older texts have none. Who may what comes from the table of routes; nothing else lets anyone in.
+//! Authenticates `pt_<id>_<secret><check>` tokens and authorises them against the route table. Only
+//! the secret's SHA-256 is stored, and is compared in constant time. The checksum (absent from
+//! older tokens) detects typos and helps secret scanners.
 
 use std::sync::Arc;
 
@@ -87,7 +86,7 @@ pub(crate) async fn check(
         let record = control.read(|state| client.record(state)).await;
         let record = record.ok_or_else(|| {
             unauthenticated(
-                "the certificate stands for no token that is known here, or was revoked or denied; get a new one with `prismctl ca issue`",
+                "the client certificate matches no known token, or was revoked or denied; get a new one with `prismctl ca issue`",
             )
         })?;
         if record.expires.is_some_and(|at| at <= now) {
@@ -122,9 +121,9 @@ pub(crate) async fn check(
     }
     let Some((_, hash)) = presented else {
         return Err(unauthenticated(if !headers.is_empty() {
-            "the authorization header is not one `Bearer pt_<id>_<secret>`; get a token with `prismctl token create`"
+            "expected one authorization header of the form `Bearer pt_<id>_<secret>`; get a token with `prismctl token create`"
         } else {
-            "this needs a token: send `Authorization: Bearer pt_<id>_<secret>`, or show a client certificate"
+            "this request needs a token: send `Authorization: Bearer pt_<id>_<secret>`, or present a client certificate"
         }));
     };
     // The comparison runs for an unknown id as well, so that time tells nothing about which ids exist.
@@ -132,7 +131,7 @@ pub(crate) async fn check(
     match record {
         Some(record) if same(&stored, &hash) => allowed(&record, route, now),
         _ => Err(unauthenticated(
-            "the token is not known here, or was revoked; get a new one with `prismctl token create`",
+            "the token is not known to this cluster, or was revoked; get a new one with `prismctl token create`",
         )),
     }
 }
@@ -160,13 +159,17 @@ fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> Answered<Caller>
 fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Refusal {
     let name = &record.name;
     let message = match why {
-        Denied::Role(needed) => format!("the token {name:?} is a {role}'s; this needs {needed}"),
+        Denied::Role(needed) => {
+            format!("token {name:?} has the {role} role; this request needs {needed}")
+        }
         Denied::Scope => format!(
-            "the token {name:?} is not for this: it needs {} of {}",
+            "the scope of token {name:?} does not allow this request: it needs {} access to {}",
             route.verb, route.noun
         ),
         Denied::Namespaces => {
-            format!("the token {name:?} is for some namespaces; this is about the whole cluster")
+            format!(
+                "token {name:?} is limited to specific namespaces; this request needs access to the whole cluster"
+            )
         }
     };
     let refusal = Refusal::new(Reason::Forbidden, message).detail("role", role.as_str());

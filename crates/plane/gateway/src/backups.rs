@@ -1,5 +1,5 @@
-//! `/cluster/backup` and `/cluster/restore`. Both go by a file without a name on this server's disk: a backup is taken at the speed of
-//! that disk and not of whoever reads it, and what is restored is read twice.
+//! Handlers for `/cluster/backup` and `/cluster/restore`. Both use an unnamed temporary file, so a
+//! slow client cannot prolong a backup and a restore can read its input twice.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
@@ -35,7 +35,8 @@ struct Upload {
 }
 
 fn no_room(why: &io::Error) -> Refusal {
-    let message = format!("the server's disk does not take the backup: {why}; nothing was changed");
+    let message =
+        format!("cannot store the backup on the server's disk: {why}; nothing was changed");
     Refusal::new(Reason::Pressure, message)
 }
 
@@ -131,7 +132,7 @@ async fn restore(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         other => {
             *incoming = other;
             return Err(Refusal::invalid(format!(
-                "a piece at byte {offset} of a backup of which {expected} bytes have come; nothing was changed, send it from the beginning"
+                "received a backup chunk at offset {offset}, expected offset {expected}; nothing was changed, restart the upload"
             ))
             .detail("offset", expected));
         }

@@ -1,4 +1,4 @@
-//! `/ca`: who belongs to the cluster, and who is kept out.
+//! Handlers for `/ca`: cluster members and the deny list.
 
 use std::sync::Arc;
 
@@ -30,17 +30,21 @@ async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> Answe
             };
             let found = app.control.read(find).await;
             found.map(Whom::Node).ok_or_else(|| {
-                Refusal::not_found(format!("there is no member {text:?}, and it is no id"))
+                Refusal::not_found(format!(
+                    "{text:?} is neither the name of a cluster member nor a node id"
+                ))
             })
         }
         (None, Some(text)) => {
             let digits: String = text.chars().filter(|c| *c != ':').collect();
             fingerprint(&digits).map(Whom::Certificate).ok_or_else(|| {
-                let what = "certificate is to be its SHA-256 in 64 hex digits";
+                let what = "certificate must be a SHA-256 fingerprint of 64 hex digits";
                 Refusal::invalid(what).detail("field", "certificate")
             })
         }
-        _ => Err(Refusal::invalid("name either node or certificate")),
+        _ => Err(Refusal::invalid(
+            "specify exactly one of node and certificate",
+        )),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a careful administrator would change before others are let in; `info` and `doctor` show it.
+//! Warnings about risky cluster settings, shown by `info` and `doctor`.
 
 use prism_state::{Role, State};
 use prism_types::TimeMs;
@@ -28,31 +28,31 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
     let plain = some_of(nodes.map(|n| n.name.as_str())).map(|nodes| {
         let may = handed_out().filter(|t| t.role > Role::Viewer && state.may_run_plain(t));
         let who = some_of(may.map(|t| t.name.as_str()));
-        let who = who.map_or(String::new(), |who| format!(", and {who}"));
-        format!("--allow-plain on {nodes}: plain tasks have the rights of the node's account, and can read its tokens; a server's own token may run them{who}")
+        let who = who.map_or(String::new(), |who| format!(", as can {who}"));
+        format!("--allow-plain on {nodes}: unsandboxed tasks have the permissions of the node's user account and can read its tokens; a server's own token can run such tasks{who}")
     });
     let endless = handed_out().filter(|t| t.expires.is_none());
     let endless = some_of(endless.map(|t| t.name.as_str()))
-        .map(|names| format!("tokens without an end: {names}; make them with --expires-in"));
+        .map(|names| format!("tokens that never expire: {names}; create tokens with --expires-in"));
     let has_teams = state.namespaces().nth(1).is_some();
     let everywhere = handed_out().filter(|t| t.role < Role::Operator && t.scope.is_everywhere());
     let everywhere = some_of(everywhere.map(|t| t.name.as_str())).filter(|_| has_teams);
     let everywhere = everywhere
-        .map(|names| format!("tokens for all namespaces: {names}; make them with --namespace"));
+        .map(|names| format!("tokens for all namespaces: {names}; create tokens with --namespace"));
     let unlimited = state.namespaces().map(|(record, _)| record);
     let unlimited = unlimited.filter(|n| n.created.0 > 0 && n.quota.is_unlimited());
     let unlimited = some_of(unlimited.map(|n| n.name.as_str())).map(|names| {
-        format!("namespaces without a quota: {names}; prismctl namespace set NAME --cpu N --memory SIZE --disk SIZE")
+        format!("namespaces without a quota: {names}; set one with prismctl namespace set NAME --cpu N --memory SIZE --disk SIZE")
     });
     let open = is_on_network.then(|| {
-        "/metrics, /health and /openapi.json answer everybody who reaches the API; they name no namespace, token or job".to_owned()
+        "/metrics, /health and /openapi.json need no authentication; they expose no namespace, token or job names".to_owned()
     });
     let upgraded = state
         .retention()
         .filter(|r| r.rule.age.is_none() && r.defaults_from > now);
     let upgraded = upgraded.map(|r| {
         let at = r.defaults_from.utc();
-        format!("from {at} on, finished work is removed after 30 days; choose another time with prismd --keep TIME|forever")
+        format!("starting at {at}, finished work is removed after 30 days; change this with prismd --keep TIME|forever")
     });
     let nodes = || state.nodes().map(|n| n.record());
     let bucket = |n: &prism_state::NodeRecord| {
@@ -66,8 +66,9 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
             .map(|n| n.name.as_str()),
     )
     .filter(|_| nodes().any(|n| bucket(n).is_some()));
-    let unsent = unsent
-        .map(|names| format!("nodes without --bucket, or with outputs that it lacks: {names}"));
+    let unsent = unsent.map(|names| {
+        format!("nodes without --bucket, or with outputs not yet uploaded to it: {names}")
+    });
     let all = [
         unsent, plain, endless, everywhere, unlimited, open, upgraded,
     ];

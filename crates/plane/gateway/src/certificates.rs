@@ -1,4 +1,4 @@
-//! `/ca/certificates` and `/ca/rotate`: certificates for those who use the API, and the change of the root.
+//! Handlers for `/ca/certificates` and `/ca/rotate`: client certificates and root rotation.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -72,7 +72,7 @@ fn authority(app: &App) -> Answered<Arc<dyn Authority>> {
     app.config.authority.clone().ok_or_else(|| {
         Refusal::new(
             Reason::Unsupported,
-            "this server has no authority yet: start it with --serf, or with an API off loopback",
+            "this server has no certificate authority yet: start it with --serf, or with a non-loopback API address",
         )
     })
 }
@@ -89,7 +89,7 @@ pub(crate) async fn issue(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     let length = parse_duration(&body.expires_in)
         .map_err(|why| Refusal::invalid(why).detail("field", "expires_in"))?;
     if length.0 < 1_000 || length.0 > LIFE_MAX.0 {
-        let what = "a certificate is good for a second up to 90 days";
+        let what = "a certificate's lifetime must be between 1 second and 90 days";
         return Err(Refusal::invalid(what).detail("field", "expires_in"));
     }
     let expires = app.control.now().after(length);
@@ -151,7 +151,8 @@ pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView
 fn record(certificate: Vec<u8>) -> Answered<Box<RootRecord>> {
     let pins = pins_in(std::slice::from_ref(&certificate));
     let pin = pins.ok().and_then(|pins| pins.into_iter().next());
-    let pin = pin.ok_or_else(|| Refusal::new(Reason::Internal, "a root is no certificate"))?;
+    let pin =
+        pin.ok_or_else(|| Refusal::new(Reason::Internal, "the root certificate is invalid"))?;
     Ok(Box::new(RootRecord {
         certificate,
         pin: pin.0,
@@ -168,7 +169,9 @@ pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     };
     let (finish, again) = (body.finish == Some(true), body.again == Some(true));
     if finish && again {
-        return Err(Refusal::invalid("finish and again exclude each other"));
+        return Err(Refusal::invalid(
+            "`finish` and `again` cannot be used together",
+        ));
     }
     if finish {
         if let Some(authority) = &app.config.authority {
@@ -182,7 +185,7 @@ pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     if under_way && !again {
         return Err(Refusal::new(
             Reason::Conflict,
-            "the root is being changed already; nothing was changed: see how far it is with prismctl ca status",
+            "a root certificate rotation is already in progress; nothing was changed: check its progress with prismctl ca status",
         ));
     }
     let authority = authority(app)?;

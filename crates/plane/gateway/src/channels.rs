@@ -1,4 +1,5 @@
-//! `/sandboxes/{id}/channels`: streams of bytes to ports and files in a sandbox, as plain requests that any proxy passes on.
+//! Handlers for `/sandboxes/{id}/channels`: byte streams to ports and files in a sandbox. They use
+//! ordinary HTTP requests so that they work through any proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +30,7 @@ pub(crate) struct Channel {
 }
 
 fn unexpected() -> NodeError {
-    Rejection::new(
-        Reason::Internal,
-        "the node's answer does not belong to what it was asked",
-    )
+    Rejection::new(Reason::Internal, "the node sent an unexpected response")
 }
 
 impl Channel {
@@ -81,8 +79,8 @@ impl Channel {
         let stop = app.stop.clone();
         stream::answer(app, "application/octet-stream", move |sink| async move {
             let mut sent = tokio::select! {
-                () = stop.cancelled() => Err("the server stops".to_owned()),
-                () = sink.gone() => Err("its reader is gone".to_owned()),
+                () = stop.cancelled() => Err("the server is shutting down".to_owned()),
+                () = sink.gone() => Err("the client disconnected".to_owned()),
                 sent = self.send(&sink) => sent.map_err(|e| e.message),
             };
             if closes || sent.is_err() {

@@ -1,5 +1,5 @@
-//! A client that has shown a certificate of the cluster. It stands for a token of the same id, which says what may be done: the
-//! certificate says only who asks. So it is scoped, listed, audited and revoked as every token.
+//! Client certificate identities. A certificate only identifies the caller; permissions come from
+//! the token with the same id, so it is scoped, listed, audited and revoked like any token.
 
 use std::fmt;
 use std::str::FromStr;

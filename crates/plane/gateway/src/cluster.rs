@@ -1,4 +1,4 @@
-//! `/cluster`: the cluster in one answer, its servers, its resources.
+//! Handlers for `/cluster`: a summary of the cluster, its servers and its resources.
 
 use std::sync::Arc;
 

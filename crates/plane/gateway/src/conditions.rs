@@ -1,4 +1,5 @@
-//! `ETag`, `If-Match` and `If-None-Match`. Every change passes the leader, so a lock here makes the look and the change one step.
+//! Conditional requests: `ETag`, `If-Match` and `If-None-Match`. All writes go through the leader,
+//! so a local lock makes the check and the write atomic.
 
 use std::sync::Arc;
 
@@ -148,12 +149,12 @@ pub(crate) fn check(ask: &Ask, tag: Option<&str>) -> Answered<Option<Response<Bo
     };
     if holds("if-match") == Some(false) {
         return Err(failed(
-            "If-Match does not hold: it was changed or removed since that ETag, so read it again",
+            "If-Match failed: the resource was changed or removed since that ETag, so fetch it again",
         ));
     }
     match holds("if-none-match") {
         Some(true) if ask.route.changes() => {
-            Err(failed("If-None-Match does not hold: it is there already"))
+            Err(failed("If-None-Match failed: the resource already exists"))
         }
         // Other answers have more in them than their tag stands for.
         Some(true)
@@ -179,13 +180,11 @@ pub(crate) async fn serve(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     let (route, has) = (ask.route, |name: &str| ask.headers.contains_key(name));
     let is_conditional = has("if-match") || has("if-none-match");
     if route.changes() && has("if-unmodified-since") && !has("if-match") {
-        return Err(failed(
-            "If-Unmodified-Since cannot be checked: use If-Match",
-        ));
+        return Err(failed("If-Unmodified-Since is not supported: use If-Match"));
     }
     if route.changes() && is_conditional && !route.has_etag() {
         return Err(failed(
-            "this has no ETag, so its condition cannot be checked: an Idempotency-Key has it done once",
+            "this resource has no ETag, so conditional requests are not supported: use an Idempotency-Key to apply a request only once",
         ));
     }
     let is_hidden = route.noun == Noun::Namespaces

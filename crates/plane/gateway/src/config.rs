@@ -1,4 +1,4 @@
-//! What the gateway is told when it is made, with its bounds.
+//! Gateway configuration and limits.
 
 use std::path::PathBuf;
 use std::sync::Arc;

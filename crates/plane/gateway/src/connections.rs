@@ -1,5 +1,5 @@
-//! Who is connected: a bound on connections that gives way at the end that does nothing. When it is reached, the
-//! connection that has been without a request for the longest is closed, so that silent ones keep nobody out.
+//! Limits open connections. At the limit, the longest-idle connection is closed so that idle
+//! clients cannot lock others out.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -1,4 +1,5 @@
-//! `/contents`: files of projects and environments. They go to the leader's own node, and from there to the other servers.
+//! Handlers for `/contents`: uploads of project and environment files. They are stored on the
+//! leader's node, then copied to the other servers.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -26,7 +27,7 @@ async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
         Some(own) => own.service.data(call).await,
         None => Err(Rejection::retryable(
             Reason::NotLeader,
-            "the server's own node is not there yet; try again",
+            "the server's own node is not connected yet; try again",
         )),
     }
 }
@@ -38,7 +39,7 @@ pub(crate) async fn missing(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     else {
         return Err(Refusal::new(
             Reason::Internal,
-            "the node's answer is to another question",
+            "the node sent an unexpected response",
         ));
     };
     answer::json(&Page {
@@ -60,7 +61,7 @@ pub(crate) async fn write(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .unwrap_or_default();
     let batch = serde_json::from_slice(line).map_err(|e| {
         Refusal::invalid(format!(
-            "the first line is no list of at most 256 pieces: {e}"
+            "the first line must be JSON that lists at most 256 pieces: {e}"
         ))
     })?;
     call(
@@ -97,7 +98,7 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
         let call = DataCall::hold(spec, Some(job));
         copies.push(tokio::spawn(async move {
             if let Err(e) = server.service.data(call).await {
-                tracing::warn!(%job, node = %server.id, error = %e, "a server has no copy of a job's files");
+                tracing::warn!(%job, node = %server.id, error = %e, "could not copy a job's files to a server");
             }
         }));
     }

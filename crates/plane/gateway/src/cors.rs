@@ -1,4 +1,4 @@
-//! Which pages may ask the API from a browser.
+//! CORS: the browser origins that may call the API.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl FromStr for CorsOrigin {
         };
         let url = url::Url::parse(text).ok().filter(is_origin);
         url.map(|url| Self(url[..url::Position::BeforePath].to_owned()))
-            .ok_or_else(|| format!("{text:?} is no origin: expected one such as http://localhost:3000, without a path or *"))
+            .ok_or_else(|| format!("{text:?} is not a valid origin: expected a URL such as http://localhost:3000, without a path or *"))
     }
 }
 

@@ -1,5 +1,5 @@
-//! What outlives a leader. At each request it is asked who leads: this server answers itself, or hands the request on to the one that
-//! does, or says that nobody does. A reader who says so gets what this server knows, marked as perhaps no longer true.
+//! Routes each request by current leadership: handle it locally, forward it, or report that there
+//! is no leader. Clients can opt in to reading local state, which is marked as stale.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -148,11 +148,11 @@ impl Desk {
             None => nobody(),
             Some(StoreTrouble::Away(why)) => Refusal::new(
                 Reason::NotLeader,
-                format!("no server leads the cluster now: {why}. What runs goes on. To read what this one knows, add ?stale=true"),
+                format!("the cluster has no leader: {why}. Running work continues. To read this server's last known state, add ?stale=true"),
             )
             .retryable(),
             Some(StoreTrouble::Full(why)) => {
-                Refusal::new(Reason::Pressure, format!("{why}. What runs goes on"))
+                Refusal::new(Reason::Pressure, format!("{why}. Running work continues"))
                     .with_status(507)
                     .retryable()
             }
@@ -210,8 +210,7 @@ impl Desk {
 fn nobody() -> Refusal {
     Refusal::new(
         Reason::NotLeader,
-        "no server leads the cluster now, as far as this one knows: too few of the servers can reach each other; nothing was changed, what runs goes on. \
-         Ask another, in case only this one is cut off or refused, which its log says. Start the servers that are down, with --join if others have moved; if most are lost for good: prismctl server recover; to read what this one knows, add ?stale=true",
+        "the cluster has no leader that this server knows of: too few servers can reach each other; nothing was changed, and running work continues. If this server's log shows that it alone is disconnected or rejected, use another server. Otherwise start the servers that are down (with --join if addresses have changed). If a majority is permanently lost, run prismctl server recover. To read this server's last known state, add ?stale=true",
     )
     .retryable()
 }

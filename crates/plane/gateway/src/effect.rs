@@ -1,4 +1,5 @@
-//! Whether a request may have changed something by now. Each step's refusal speaks for that step only; `not_applied` is a promise about all.
+//! Tracks whether a request may have had side effects. An error describes one step, but
+//! `not_applied` must be true of the whole request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -82,7 +83,7 @@ impl Effect {
             .await
             .unwrap_or_default();
         let mut error: ErrorBody = serde_json::from_slice(&body).map_err(|why| {
-            let why = format!("the leader's refusal cannot be read: {why}");
+            let why = format!("cannot parse the leader's error response: {why}");
             Refusal::new(Reason::NotLeader, why).retryable()
         })?;
         doubt(&mut error.outcome, &mut error.message);
@@ -98,6 +99,6 @@ fn doubt(outcome: &mut Outcome, message: &mut String) {
     if *outcome == Outcome::NotApplied {
         *outcome = Outcome::Unknown;
         let step = message.replace("nothing was changed", "nothing more was changed");
-        *message = format!("{step}; the request may have been carried out before that");
+        *message = format!("{step}; the request may have been applied before this error");
     }
 }

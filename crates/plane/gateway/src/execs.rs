@@ -1,4 +1,4 @@
-//! Execs in a sandbox: started, streamed in the same answer, fed, signalled.
+//! Handlers for sandbox execs: start a command, stream its output, and send input and signals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ const ARGS_MAX: usize = 65_536;
 fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
     let field = |name: &str, why: String| Refusal::invalid(why).detail("field", name.to_owned());
     if body.argv.first().is_none_or(String::is_empty) || body.argv.len() > ARGS_MAX {
-        let why = format!("argv is to have a program and at most {ARGS_MAX} arguments");
+        let why = format!("argv must contain a program and at most {ARGS_MAX} arguments");
         return Err(field("argv", why));
     }
     let env = body.env.unwrap_or_default();
@@ -44,14 +44,14 @@ fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
     if body.argv.iter().any(nul) || env.iter().any(|(k, v)| nul(k) || nul(v)) {
         return Err(field(
             "argv",
-            "a NUL character in an argument or variable".to_owned(),
+            "arguments and environment variables must not contain a NUL character".to_owned(),
         ));
     }
     if let Some(bad) = env.keys().find(|k| k.is_empty() || k.contains('=')) {
         let shown: String = bad.chars().take(40).collect();
         return Err(field(
             "env",
-            format!("{shown:?} is not the name of a variable"),
+            format!("{shown:?} is not a valid environment variable name"),
         ));
     }
     let id = match body.id {
@@ -74,7 +74,7 @@ fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
     {
         return Err(field(
             "tty",
-            "a terminal has at least one row and one column".to_owned(),
+            "a terminal must have at least one row and one column".to_owned(),
         ));
     }
     Ok(ExecRequest {
@@ -111,7 +111,7 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
         None => getrandom::fill(&mut bytes).map_err(|e| {
             Refusal::new(
                 Reason::Internal,
-                format!("the system gives no random numbers: {e}"),
+                format!("cannot get random bytes from the operating system: {e}"),
             )
         })?,
     }
@@ -258,7 +258,7 @@ fn streamed(app: &Arc<App>, place: Place, exec: String, ask: Ask) -> Response<Bo
     let stop = app.stop.clone();
     stream::answer(app, "application/x-ndjson", move |sink| async move {
         tokio::select! {
-            () = stop.cancelled() => sink.break_off("the server stops").await,
+            () = stop.cancelled() => sink.break_off("the server is shutting down").await,
             () = sink.gone() => {}
             () = streamer.run(&sink) => {}
         }
@@ -401,11 +401,12 @@ async fn say_why_cut(app: &App, sandbox: SandboxId, report: &mut RunReport) {
             Some(at) => at.0.abs_diff(ended.0) < APART_MS,
             None => record.state == SandboxState::Stopping,
         };
-        let why = crate::jobs::some(&record.message).unwrap_or_else(|| "it was stopped".to_owned());
+        let why =
+            crate::jobs::some(&record.message).unwrap_or_else(|| "a stop was requested".to_owned());
         is_that_end.then(|| format!(": {why}"))
     };
     let why = app.control.read(why).await.unwrap_or_default();
-    report.detail = format!("its sandbox was ended{why}");
+    report.detail = format!("its sandbox was stopped{why}");
 }
 
 /// Length without a character at the end that is cut in two; everything, if it is no such text.
@@ -486,7 +487,7 @@ pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answer
             .await;
         info = match later {
             Some(Err(why)) if why.reason == Reason::Lost && !app.stop.is_cancelled() => {
-                let why = "the connection to its node broke during the wait; ask again";
+                let why = "the connection to the node was lost while waiting; try again";
                 return Err(Refusal::new(Reason::Lost, why).retryable());
             }
             later => later.and_then(Result::ok).unwrap_or(info),
@@ -579,7 +580,7 @@ pub(crate) async fn resize(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let size: TtySize = ask.json()?;
     if size.rows == 0 || size.columns == 0 {
         return Err(Refusal::invalid(
-            "a terminal has at least one row and one column",
+            "a terminal must have at least one row and one column",
         ));
     }
     let place = place(app, ask, false).await?;

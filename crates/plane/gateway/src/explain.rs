@@ -1,4 +1,5 @@
-//! `/explain/{id}`: why a job, task, sandbox or node is as it is, with a verdict for each node.
+//! Handler for `/explain/{id}`: explains the state of a job, task, sandbox or node, with a
+//! scheduling verdict for each node.
 
 use std::sync::Arc;
 
@@ -169,10 +170,10 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
             n => format!("{n} times"),
         };
         parts.push(format!(
-            "it was lost {times} before, as its node or the supervisor there was gone, or a drain that was undone had stopped it"
+            "it was lost {times} before, because its node or supervisor went down or a drain stopped it before being cancelled"
         ));
     } else if task.attempt > 1 + task.failures {
-        parts.push("an earlier attempt was interrupted, as by a drain or a restart, or it was retried on request".to_owned());
+        parts.push("an earlier attempt was interrupted (for example by a drain or restart), or the task was retried manually".to_owned());
     }
     // `job retry` has set the failures back.
     if task.failures > 0 || task.attempt > 1 + task.losses {
@@ -187,7 +188,7 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
 }
 
 async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answered<ExplainView> {
-    let gone = || Refusal::not_found(format!("task {index} of job {job} is gone"));
+    let gone = || Refusal::not_found(format!("task {index} of job {job} no longer exists"));
     let row = tasks::rows(app, job, index, 1)
         .await
         .pop()
@@ -217,25 +218,25 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answe
         TaskState::Queued => {
             let found = app.control.explain(&job.to_string()).await?;
             view = filled(view, found);
-            format!("it waits for a place: {}{before}", view.summary)
+            format!("waiting to be scheduled: {}{before}", view.summary)
         }
         TaskState::Retrying if row.task.reason == Some(Reason::Cancelled) => format!(
-            "it is a single instance, and begins {} after its retry: by then the run that was cancelled is surely over",
+            "this single-instance task starts {} after the retry, to ensure that the cancelled attempt has stopped",
             prism_types::LEASE_WAIT
         ),
         TaskState::Retrying => {
-            format!("it will be tried again{why}{before}")
+            format!("waiting to be retried{why}{before}")
         }
-        TaskState::Assigned => format!("it is placed on {on} and waits to start there{before}"),
+        TaskState::Assigned => format!("assigned to {on} and waiting to start{before}"),
         TaskState::Running => {
-            format!("attempt {} runs on {on}{before}", row.task.attempt)
+            format!("attempt {} is running on {on}{before}", row.task.attempt)
         }
         TaskState::Cancelled if row.node.is_none() => {
-            format!("it ended CANCELLED while it waited{why}{before}")
+            format!("CANCELLED while waiting to run{why}{before}")
         }
         TaskState::Completed | TaskState::Failed | TaskState::Cancelled => {
             format!(
-                "it ended {} on {on} at attempt {}{why}{before}",
+                "{} on {on} at attempt {}{why}{before}",
                 row.task.state, row.task.attempt
             )
         }
@@ -285,7 +286,7 @@ async fn message(
     };
     let error = error.map_or(String::new(), |said| format!("; on standard error: {said}"));
     Some(format!(
-        "it has no result, as it printed {printed} on standard output{error}"
+        "it has no result because it printed {printed} on standard output{error}"
     ))
 }
 
@@ -336,12 +337,14 @@ async fn lately(app: &App, id: NodeId) -> Answered<String> {
         text.push_str(&format!("; {}", crate::nodes::FAILING));
     }
     if gone > 0 {
-        text.push_str(&format!("; it was gone {gone} times in the last hour"));
+        text.push_str(&format!(
+            "; the node went offline {gone} times in the last hour"
+        ));
     }
     if ended.failed > 0 {
         let (failed, completed) = (ended.failed, ended.completed);
         text.push_str(&format!(
-            "; of the tasks of the last hour {failed} failed here and {completed} completed"
+            "; in the last hour, {failed} tasks failed on this node and {completed} completed"
         ));
     }
     Ok(text)
@@ -356,13 +359,13 @@ async fn node(app: &App, text: &str, mut view: ExplainView) -> Answered<ExplainV
         })
         .await?;
     view.summary = if health.ready {
-        "it takes work".to_owned()
+        "the node is accepting work".to_owned()
     } else {
         health.reasons.join("; ")
     };
     view.summary.push_str(&lately(app, health.id).await?);
     if health.state == NodeState::Offline {
-        view.advice = "start prismd on it again".to_owned();
+        view.advice = "restart prismd on the node".to_owned();
     }
     view.details = serde_json::to_value(&health).unwrap_or(Value::Null);
     Ok(view)

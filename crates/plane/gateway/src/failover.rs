@@ -1,4 +1,4 @@
-//! Gets a request to whichever server leads, also when that changes before the answer.
+//! Delivers a request to the leader, even if leadership changes before the response.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! `/sandboxes/{id}/files`: read, listed, written, removed, all by the node; paths are checked here first.
+//! Handlers for `/sandboxes/{id}/files`. Paths are validated here; the node performs the file
+//! operations.
 
 use std::sync::Arc;
 
@@ -26,15 +27,15 @@ pub(crate) fn path_of(ask: &Ask) -> Answered<String> {
     let path = ask
         .query
         .text("path")
-        .ok_or_else(|| bad("is missing; give the path in the sandbox"))?;
+        .ok_or_else(|| bad("is missing; specify a path in the sandbox"))?;
     if path.is_empty() || path.len() > PATH_MAX {
-        return Err(bad(&format!("is to have 1 to {PATH_MAX} bytes")));
+        return Err(bad(&format!("must be 1 to {PATH_MAX} bytes long")));
     }
     if path.split('/').any(|part| part == "..") {
-        return Err(bad("has `..`; give the path without it"));
+        return Err(bad("must not contain `..`"));
     }
     if path.split('/').any(|part| part.len() > 255) {
-        return Err(bad("has a name of more than 255 bytes"));
+        return Err(bad("has a component longer than 255 bytes"));
     }
     Ok(absolute(path))
 }
@@ -64,7 +65,7 @@ pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         .is_some_and(|end| end.iter().all(|byte| *byte == 0));
     if !is_empty && ask.body.get(257..262) != Some(b"ustar") {
         return Err(Refusal::invalid(
-            "the body is to be a tar archive that is not compressed, or comes with Content-Encoding: gzip",
+            "the body must be a tar archive, either uncompressed or sent with Content-Encoding: gzip",
         ));
     }
     let work = async {
@@ -138,7 +139,7 @@ pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     if ask.query.flag("mkdir") {
         if bytes > 0 {
             return Err(Refusal::invalid(
-                "a directory that is made has no content; send no body",
+                "a request that creates a directory must have no body",
             ));
         }
         let work = place.node.file_mkdir(place.id, path.clone());
@@ -167,7 +168,7 @@ pub(crate) fn mode_of(ask: &Ask) -> Answered<u32> {
             .ok()
             .filter(|mode| *mode <= 0o777)
             .ok_or_else(|| {
-                Refusal::invalid("query parameter mode is to be octal permission bits, 0 to 777: the mode_octal of a listing")
+                Refusal::invalid("query parameter mode must be octal permission bits from 0 to 777, like mode_octal in a listing")
                     .detail("field", "mode")
             })?,
     };

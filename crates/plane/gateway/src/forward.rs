@@ -1,4 +1,4 @@
-//! Hands a request on to the leader as it came, and its answer back. The leader checks who asks and what; nothing is decided here.
+//! Proxies requests to the leader unchanged. The leader does all authentication and validation.
 
 mod silence;
 
@@ -226,17 +226,20 @@ impl Forwarder {
         if let Some(found) = found {
             return Ok(found);
         }
-        let reach = self.reach.as_ref().ok_or("this server has no way to it")?;
+        let reach = self
+            .reach
+            .as_ref()
+            .ok_or("request forwarding is not configured")?;
         let made = async {
             let stream = reach(leader.to_owned()).await.map_err(|e| e.to_string())?;
             let made = handshake::<_, Body>(TokioIo::new(stream)).await;
             made.map_err(|e| e.to_string())
         };
         let made = tokio::time::timeout(CONNECT, made).await;
-        let (connection, carries) = made.map_err(|_| "it does not answer".to_owned())??;
+        let (connection, carries) = made.map_err(|_| "the connection timed out".to_owned())??;
         tokio::spawn(async move {
             if let Err(error) = carries.await {
-                tracing::debug!(%error, "a connection to the leader ended");
+                tracing::debug!(%error, "a connection to the leader closed");
             }
         });
         Ok(connection)
@@ -275,13 +278,13 @@ pub(crate) fn refusal(lost: Lost) -> Refusal {
     match lost {
         Lost::Unsent(why, _) => Refusal::new(
             Reason::NotLeader,
-            format!("the leader cannot be reached from this server ({why}); nothing was changed: repeat the request"),
+            format!("the leader cannot be reached from this server ({why}); nothing was changed: retry the request"),
         )
         .retryable(),
         Lost::Unknown(why, _) => Rejection::unknown(
             Reason::NotLeader,
             format!(
-                "the leader was lost before it answered ({why}); the request may or may not have been carried out: repeat it with the same idempotency key, unless it is input, a signal or a snapshot"
+                "the leader was lost before it responded ({why}); the request may or may not have been applied: retry it with the same idempotency key, unless it sends input, sends a signal or takes a snapshot"
             ),
         )
         .into(),

@@ -1,4 +1,5 @@
-//! `/cluster/keys`: the keys that the servers' gossip is sealed with, replaced one step at a time; and what gossip says of the servers.
+//! Handlers for `/cluster/keys`: step-by-step rotation of gossip encryption keys. Also defines the
+//! API's view of gossip membership.
 
 use std::fmt;
 use std::sync::Arc;
@@ -117,7 +118,7 @@ async fn there(app: &App) -> Answered<(Arc<dyn Gossip>, GossipRecord)> {
         (Some(gossip), Some(record)) => Ok((gossip, record)),
         _ => Err(Refusal::new(
             Reason::Unsupported,
-            "there is no gossip here: this server was started without --serf, or has just begun to lead",
+            "gossip is not running: this server was started without --serf, or has only just become the leader",
         )),
     }
 }
@@ -188,7 +189,7 @@ fn ready(holders: &Holders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> An
     Err(Refusal::new(
         Reason::WrongState,
         format!(
-            "{what}: {}; nothing was changed: try again when all servers are there and their port is open for UDP, or take one out that is gone with prismctl peer rm",
+            "{what}: {}; nothing was changed: try again when all servers are online and their UDP port is open, or remove a lost server with prismctl peer rm",
             bad.join(", ")
         ),
     ))
@@ -256,7 +257,7 @@ fn named(ask: &Ask, record: &GossipRecord) -> Answered<KeyName> {
     known.ok_or_else(|| {
         let names: Vec<String> = record.keys.iter().map(key_text).collect();
         Refusal::not_found(format!(
-            "there is no gossip key {given:?}; there are: {}",
+            "there is no gossip key {given:?}; installed keys: {}",
             names.join(", ")
         ))
     })
@@ -286,13 +287,16 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
         return Err(Refusal::new(
             Reason::WrongState,
             format!(
-                "key {} is the one that seals; let another seal first with prismctl peer key use",
+                "key {} is the primary encryption key; switch to another key first with prismctl peer key use",
                 key_text(&id)
             ),
         ));
     };
     let holders = holders(app, &*gossip).await;
-    let what = format!("not every server seals with key {} yet", key_text(&primary));
+    let what = format!(
+        "not every server encrypts with key {} yet",
+        key_text(&primary)
+    );
     ready(&holders, &what, |keys| keys.first() == Some(&primary))?;
     change(app, &ask, KeyChange::Remove(id)).await?;
     followed(app, &*gossip).await?;

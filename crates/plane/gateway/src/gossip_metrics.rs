@@ -1,4 +1,4 @@
-//! What `/metrics` says of gossip: whom it sees, what seals it, and what has gone in and out.
+//! Gossip metrics for `/metrics`: members, keys and traffic.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ async fn members(gossip: &dyn Gossip, text: &mut Text) {
     text.head(
         name,
         "gauge",
-        "Servers that gossip knows, this one too, by state.",
+        "Servers known to gossip, including this one, by state.",
     );
     for (state, word) in STATES {
         let count = hints.iter().filter(|h| h.state == state).count();
@@ -46,7 +46,7 @@ fn keys(keys: &[KeyName], text: &mut Text) {
     text.head(
         name,
         "gauge",
-        "Keys of this server by name; 1 is the one that it seals with.",
+        "Gossip keys on this server, by name; 1 marks the primary key.",
     );
     for (at, key) in keys.iter().enumerate() {
         let labels = format!("key=\"{}\"", key_text(key));
@@ -59,13 +59,13 @@ fn datagrams(traffic: &Traffic, text: &mut Text) {
     for (name, help, out, into) in [
         (
             "prism_gossip_datagrams_total",
-            "Datagrams of gossip; those that came in with the refused ones.",
+            "Gossip datagrams sent and received, including rejected ones.",
             sent.0,
             received.0,
         ),
         (
             "prism_gossip_bytes_total",
-            "Bytes of these datagrams.",
+            "Gossip bytes sent and received.",
             sent.1,
             received.1,
         ),
@@ -75,28 +75,24 @@ fn datagrams(traffic: &Traffic, text: &mut Text) {
         text.sample(name, "direction=\"in\"", into);
     }
     let name = "prism_gossip_refused_total";
-    text.head(
-        name,
-        "counter",
-        "Datagrams that came in and were refused, by reason.",
-    );
+    text.head(name, "counter", "Incoming datagrams rejected, by reason.");
     for (reason, count) in &traffic.refused {
         text.sample(name, &format!("reason=\"{reason}\""), count);
     }
     for (name, help, value) in [
         (
             "prism_gossip_unsent_total",
-            "Datagrams that the network did not take.",
+            "Datagrams that could not be sent.",
             traffic.unsent,
         ),
         (
             "prism_gossip_held_up_total",
-            "Times that this server was held up, and so accused nobody.",
+            "Times this server stalled and skipped failure detection.",
             traffic.held_up,
         ),
         (
             "prism_gossip_refuted_total",
-            "Times that this server was said to be down, and said that it is not.",
+            "Times this server refuted a report that it was down.",
             traffic.refuted,
         ),
     ] {

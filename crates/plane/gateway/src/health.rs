@@ -1,4 +1,4 @@
-//! `/health` and `/metrics`.
+//! Handlers for `/health` and `/metrics`.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         .await;
     let mut reasons = Vec::new();
     if !status.leader {
-        reasons.push("this server does not lead the store; changes are refused".to_owned());
+        reasons.push("this server is not the store's leader; changes are rejected".to_owned());
     }
     if !initialised {
         reasons.push("the cluster has not been initialised yet".to_owned());
@@ -41,7 +41,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         reasons.extend(store.read().warnings);
     }
     if nodes == 0 {
-        reasons.push("no healthy node: work is accepted and waits".to_owned());
+        reasons.push("no healthy node: work is accepted but stays queued".to_owned());
     }
     let mut response = answer::json(&HealthView {
         live: true,
@@ -59,7 +59,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 pub(crate) fn following(desk: &Desk, request: &Request<Body>) -> Answered<Response<Body>> {
     let ready = matches!(desk.ground.seats.now(), Seat::There(_));
     let reason = if ready {
-        "another server leads; requests are handed on to it".to_owned()
+        "another server is the leader; requests are forwarded to it".to_owned()
     } else {
         desk.nobody().rejection.message
     };
@@ -134,24 +134,16 @@ async fn work(app: &Arc<App>, text: &mut Text) {
             (tasks, jobs, sandboxes)
         })
         .await;
-    text.head("prism_tasks", "gauge", "Tasks that are known, by state.");
+    text.head("prism_tasks", "gauge", "Tasks by state.");
     for (count, state) in tasks.iter().zip(TaskState::ALL) {
         text.sample("prism_tasks", &format!("state=\"{state}\""), count);
     }
-    text.head(
-        "prism_jobs",
-        "gauge",
-        "Jobs and sweeps that are known, by state.",
-    );
+    text.head("prism_jobs", "gauge", "Jobs and sweeps by state.");
     for state in prism_types::JobState::ALL {
         let count = jobs.get(state).copied().unwrap_or(0);
         text.sample("prism_jobs", &format!("state=\"{state}\""), count);
     }
-    text.head(
-        "prism_sandboxes",
-        "gauge",
-        "Sandboxes that are known, by state.",
-    );
+    text.head("prism_sandboxes", "gauge", "Sandboxes by state.");
     for state in SandboxState::ALL {
         let count = sandboxes.get(state).copied().unwrap_or(0);
         text.sample("prism_sandboxes", &format!("state=\"{state}\""), count);
@@ -187,7 +179,7 @@ async fn nodes(app: &Arc<App>, text: &mut Text) {
         };
     gauge(
         "prism_node_cpu_busy",
-        "Busy share of all processors.",
+        "Utilisation across all CPUs.",
         &|r| r.cpu,
     );
     gauge("prism_node_load1", "Load average over one minute.", &|r| {
@@ -205,12 +197,12 @@ async fn nodes(app: &Arc<App>, text: &mut Text) {
     gauge("prism_node_disk_total_bytes", "Size of the disk.", &|r| {
         r.disk_total.map(lossy)
     });
-    gauge("prism_node_tasks_running", "Tasks that run.", &|r| {
+    gauge("prism_node_tasks_running", "Running tasks.", &|r| {
         Some(r.running.into())
     });
     gauge(
         "prism_node_pressure",
-        "Whether the pressure guard refuses work.",
+        "Whether the node refuses work because of memory or disk pressure.",
         &|r| Some(f64::from(u8::from(r.pressure))),
     );
 }
@@ -229,7 +221,7 @@ fn store(app: &Arc<App>, text: &mut Text) {
     text.single(
         "prism_store_revision",
         "gauge",
-        "Revision of the store: one for each commit since it was made.",
+        "Store revision; increases by one with each commit.",
         status.revision.0,
     );
     text.single(
@@ -241,13 +233,13 @@ fn store(app: &Arc<App>, text: &mut Text) {
     text.single(
         "prism_store_fence",
         "gauge",
-        "Number of the latest leadership.",
+        "Fencing token of the latest leader.",
         status.fence.0,
     );
     text.single(
         "prism_store_leader",
         "gauge",
-        "Whether this server leads.",
+        "Whether this server is the leader.",
         u8::from(status.leader),
     );
 }
@@ -257,17 +249,17 @@ fn control(app: &App, text: &mut Text) {
     for (name, help, value) in [
         (
             "prism_control_commits_total",
-            "Commits of this leader; each is one write to disk.",
+            "Commits by this leader; each is one write to disk.",
             n.rounds,
         ),
         (
             "prism_control_commands_total",
-            "Commands carried out.",
+            "Commands applied.",
             n.commands,
         ),
         (
             "prism_control_rejected_total",
-            "Commands refused.",
+            "Commands rejected.",
             n.rejected,
         ),
         (

@@ -1,5 +1,5 @@
-//! Signs of life on silent answers, without which proxies cut them. They must leave the content as it is: server-sent events get a comment,
-//! JSON gets a space before its next value, and raw output is wrapped in gzip, whose empty blocks decode to nothing.
+//! Keepalives that stop proxies from closing idle responses, without changing the content: comments
+//! for server-sent events, whitespace for JSON and empty gzip blocks for raw output.
 
 use std::io::Write;
 use std::time::Duration;

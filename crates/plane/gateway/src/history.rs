@@ -1,4 +1,5 @@
-//! What the log of events says of a thing, the newest first: why a task is tried again, and how often a node was gone.
+//! Searches the event log, newest first, for why a task was retried or how often a node went
+//! offline.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +78,9 @@ pub(crate) async fn failure(app: &App, job: JobId) -> Answered<Option<String>> {
         None => format!("task {index}"),
     };
     if task.failures == 0 && !task.state.is_final() {
-        return Ok(Some(format!("{named} was lost before, and begins anew")));
+        return Ok(Some(format!(
+            "{named} was lost and restarts from the beginning"
+        )));
     }
     if let Some(said) = last_failure(app, job, &task).await? {
         return Ok(Some(match task.state {
@@ -192,7 +195,7 @@ pub(crate) fn bad_nodes(state: &State, job: JobId) -> Option<String> {
     let named: Vec<String> = bad
         .filter_map(|(id, on)| {
             let name = &state.node(*id)?.record().name;
-            Some(format!("all {} on {name} failed", on.failed))
+            Some(format!("all {} tasks on {name} failed", on.failed))
         })
         .take(4)
         .collect();
@@ -209,6 +212,7 @@ fn mended_since(state: &State, id: JobId) -> Option<String> {
             .is_some_and(|job| job.record().state == JobState::Completed)
     };
     let is_cut_off = record.cancel == Some(Reason::DependencyFailed) && !record.after.is_empty();
-    (is_cut_off && record.after.iter().all(has_completed))
-        .then(|| format!("that has completed since: prismctl job retry {id}"))
+    (is_cut_off && record.after.iter().all(has_completed)).then(|| {
+        format!("its dependencies have since completed; run it with: prismctl job retry {id}")
+    })
 }

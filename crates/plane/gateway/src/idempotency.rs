@@ -1,5 +1,6 @@
-//! Idempotency keys: read from the header, kept for each token (those of submissions for their namespace), tied to the request by its digest. For the few changes
-//! that go to a node rather than through the store, answers are remembered here for a while.
+//! Idempotency keys, scoped to the token (to the namespace for submissions) and bound to the
+//! request's digest. Responses to changes that go straight to a node, bypassing the store, are
+//! cached here temporarily.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,7 +43,7 @@ pub(crate) async fn key_of(
         .filter(|t| (1..=KEY_MAX).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_graphic()));
     let (Some(text), None) = (text, given.next()) else {
         return Err(Refusal::invalid(format!(
-            "the idempotency-key header is to be one text of 1 to {KEY_MAX} visible ASCII characters, without spaces"
+            "the idempotency-key header must be a single value of 1 to {KEY_MAX} visible ASCII characters, without spaces"
         ))
         .detail("field", "idempotency-key"));
     };
@@ -125,7 +126,8 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     conditions::serve(app, ask).await.map_err(|mut refusal| {
         if !refusal.rejection.retryable {
             refusal.rejection.outcome = Outcome::Applied;
-            refusal.rejection.message += "; this request was carried out under its key before";
+            refusal.rejection.message +=
+                "; this request was already applied with the same idempotency key";
         }
         match first {
             Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
@@ -289,7 +291,7 @@ impl Replays {
             if *digest != key.request_digest {
                 return Err(Refusal::new(
                     Reason::KeyReused,
-                    "this idempotency key came with another request before; nothing was changed, use a new key",
+                    "this idempotency key was already used for another request; nothing was changed, use a new key",
                 ));
             }
             return Ok(cell.clone());

@@ -1,4 +1,5 @@
-//! `/images`: loaded from the file system of a node's host, which is why only operators may.
+//! Handlers for `/images`. Loading an image reads the node's host file system, so it requires the
+//! operator role.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,7 +68,7 @@ pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let absolute = body.path.starts_with('/') && body.path.len() <= 4096;
     if !absolute || body.path.contains('\0') || body.path.split('/').any(|p| p == "..") {
         return Err(Refusal::invalid(
-            "path is to be an absolute path on the node's host, without `..`",
+            "path must be an absolute path on the node's host, without `..`",
         )
         .detail("field", "path"));
     }
@@ -103,7 +104,7 @@ fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Ref
         // Who asks may have the file, on another machine or in another container.
         if is_unread {
             refusal.rejection.message = format!(
-                "each node reads the file on its own disk, so it has to be copied there (scp, docker cp); {first} says: {}",
+                "each node reads the file from its own disk, so copy it there first (scp, docker cp); {first} reported: {}",
                 refusal.rejection.message
             );
         }
@@ -115,11 +116,13 @@ fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Ref
     };
     let said = &refusal.rejection.message;
     let advice = match is_unread {
-        true => ", for each node reads its own file: copy it there, or name a node with --node",
+        true => {
+            " (each node reads the file from its own disk: copy it there, or select a node with --node)"
+        }
         false => "",
     };
     refusal.rejection.message = format!(
-        "it is loaded on {}, and not on {}{advice}; {first} says: {}",
+        "the image was loaded on {}, but not on {}{advice}; {first} reported: {}",
         some(done),
         some(&names),
         said.trim_end_matches("; nothing was loaded")
@@ -159,8 +162,11 @@ mod tests {
         let missing = Refusal::not_found("/x.tar: cannot open it; nothing was loaded");
         let told = not_everywhere(&["s1".into()], vec![("w1".into(), missing)]).unwrap();
         let said = told.rejection.message;
-        assert!(said.contains("loaded on s1, and not on w1"), "{said}");
-        assert!(said.ends_with("w1 says: /x.tar: cannot open it"), "{said}");
+        assert!(said.contains("loaded on s1, but not on w1"), "{said}");
+        assert!(
+            said.ends_with("w1 reported: /x.tar: cannot open it"),
+            "{said}"
+        );
     }
 
     #[test]
@@ -168,6 +174,6 @@ mod tests {
         let missing = Refusal::not_found("/x.tar: cannot open it; nothing was loaded");
         let told = not_everywhere(&[], vec![("s1".into(), missing)]).unwrap();
         let said = told.rejection.message;
-        assert!(said.contains("docker cp); s1 says: /x.tar"), "{said}");
+        assert!(said.contains("docker cp); s1 reported: /x.tar"), "{said}");
     }
 }

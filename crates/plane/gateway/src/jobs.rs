@@ -1,4 +1,4 @@
-//! `/jobs`: listing, reading, and the verbs that change one.
+//! Handlers for `/jobs`: list, read and modify jobs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -109,10 +109,10 @@ pub(crate) async fn select<T: Send>(
             .iter()
             .any(|state| state.is_final() && ask.query.takes_state(state.as_str()))
     {
-        return Err(Refusal::invalid(
-            "what is in that state has not finished, so nothing can match",
-        )
-        .detail("field", "state"));
+        return Err(
+            Refusal::invalid("jobs in that state have not finished, so nothing can match")
+                .detail("field", "state"),
+        );
     }
     let name = ask.query.text("name");
     let group = ask.query.text("group");
@@ -304,7 +304,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         all.extend((first..=last).take(NAMED + 1).map(index_of));
         if all.len() > NAMED {
             return Err(Refusal::invalid(format!(
-                "{field}: more than {NAMED} are named; name fewer, or none for all"
+                "{field}: more than {NAMED} are listed; list fewer, or omit the list to select all"
             )));
         }
     }
@@ -341,7 +341,8 @@ pub(crate) async fn remove(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         ask.means(&job.id.to_string(), &job.namespace)?;
         let is_repeated = |s: &State| ask.key.as_ref().is_some_and(|key| s.has_key(&key.key));
         if app.control.read(is_repeated).await {
-            let mut refusal = Refusal::not_found("a job was removed under this key already");
+            let mut refusal =
+                Refusal::not_found("a job was already removed with this idempotency key");
             refusal.rejection.outcome = prism_types::Outcome::Applied;
             return Err(refusal);
         }

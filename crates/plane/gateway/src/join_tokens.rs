@@ -1,4 +1,4 @@
-//! `/join-tokens`: what lets machines become members.
+//! Handlers for `/join-tokens`: the tokens with which nodes join the cluster.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let Some(joining) = &app.config.joining else {
         return Err(Refusal::new(
             Reason::Unsupported,
-            "no member can come to this server: it was started without --serf",
+            "nodes cannot join this server because it was started without --serf; restart prismd with --serf",
         ));
     };
     let length = parse_duration(body.expires_in.as_deref().unwrap_or(HOUR))
@@ -67,7 +67,10 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let from =
         from.map_err(|why| Refusal::invalid(format!("from: {why}")).detail("field", "from"))?;
     let internal = |why: prism_identity::IdentityError| {
-        Refusal::new(Reason::Internal, format!("no token was made: {why}"))
+        Refusal::new(
+            Reason::Internal,
+            format!("cannot create the join token: {why}"),
+        )
     };
     let secret = JoinSecret::generate().map_err(internal)?;
     let (ms, entropy) = app.control.mint();

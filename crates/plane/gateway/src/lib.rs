@@ -1,8 +1,6 @@
-//! The REST gateway: serves every row of `prism-api`'s table of routes over HTTP/1.1, for the control plane of this process.
-//!
-//! It decides nothing: it checks who asks and what, makes a command or reads committed state, and answers in wire types.
-//! The node's wiring calls [`serve`]. Tasks: one that accepts, one per connection, one per streamed answer; every queue
-//! between them is bounded.
+//! The REST gateway. [`serve`] exposes the `prism-api` route table over HTTP/1.1. Handlers validate
+//! a request, then propose a command or read committed state. The listener, each connection and
+//! each stream have a task, linked by bounded queues.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! What every list has in common: limit, cursor, labels, namespace.
+//! Paging and filters shared by all list routes: limit, cursor, labels and namespace.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -46,7 +46,7 @@ pub(crate) fn cursor<T: FromStr>(ask: &Ask, tag: &str) -> Answered<Option<T>> {
     match value {
         Some(value) => Ok(Some(value)),
         None => Err(Refusal::invalid(
-            "the cursor is not one that this list gave out; start again without it",
+            "the cursor is not valid for this list; start again without it",
         )
         .detail("field", "cursor")),
     }
@@ -145,7 +145,7 @@ fn refuse_selector(state: &State, sight: &Sight, text: &str) -> Answered<()> {
         && (value.split(',').any(exists) || value.contains(",!") || value.contains("in ("))
     {
         true => Err(Refusal::invalid(
-            "query parameter label: each term between commas is to be key=value",
+            "query parameter label: each comma-separated term must be key=value",
         )
         .detail("field", "label")),
         false => Ok(()),
@@ -178,7 +178,7 @@ impl Period {
             ))),
             [Some(from), Some(to)] if from == to && from % prism_types::Millis::DAY.0 == 0 => {
                 Err(Refusal::invalid(format!(
-                    "{name}_before leaves its own day out, so nothing can match: give the next date"
+                    "{name}_before excludes the given day, so nothing can match: use the next date"
                 )))
             }
             [from, to] => Ok(Self(Some(from.unwrap_or(0)..to.unwrap_or(u64::MAX)))),
@@ -223,7 +223,7 @@ impl Filter {
             .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
         {
             return Err(Refusal::invalid(
-                "a label is asked for with two values, and all must hold: ask for each by itself",
+                "the same label is given with two values, but all label filters must match: send one request for each value",
             )
             .detail("field", "label"));
         }

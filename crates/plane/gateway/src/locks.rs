@@ -1,4 +1,4 @@
-//! One lock for each key that is in use.
+//! Per-key locks, created on demand.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Output as server-sent events: the raw answers of [`crate::logs`] in whole characters, each piece with the id `WHOSE.OUTPUT.ATTEMPT.OFFSET`.
+//! Serves the output from [`crate::logs`] as server-sent events, split on character boundaries.
+//! Event ids have the form `OWNER.OUTPUT.ATTEMPT.OFFSET`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ async fn raw(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
     if ask.query.number("attempt") == Some(0) {
         return Err(
-            Refusal::invalid("query parameter attempt is 0; attempts count from 1")
+            Refusal::invalid("query parameter attempt is 0; attempts are numbered from 1")
                 .detail("field", "attempt"),
         );
     }
@@ -136,7 +137,7 @@ async fn pin(app: &App, ask: &mut Ask, before: Option<&str>) -> Answered<(String
             .await
             .map_err(|why| sse::expired(&why.rejection.message))?;
         if now.id.to_string() != sandbox {
-            return Err(sse::expired("it was of another sandbox"));
+            return Err(sse::expired("the event id belongs to another sandbox"));
         }
         let exec = ask.query.text("exec").unwrap_or(exec).to_owned();
         ask.query.set("exec", exec);
@@ -170,7 +171,9 @@ async fn head_first(app: Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
             .filter(|output| output.headers().get(X_OFFSET) == Some(&offset));
         output
             .map(|output| output.into_body().into_data_stream())
-            .ok_or_else(|| axum::Error::new("it is not what its head has said"))
+            .ok_or_else(|| {
+                axum::Error::new("the output is no longer available at the announced offset")
+            })
     };
     let mut answer = answer::of(
         BYTES,
@@ -296,7 +299,10 @@ impl Follower {
         let follows = self.ask.query.flag("follow");
         while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {
             if self.app.stop.is_cancelled() {
-                return Err(Refusal::new(Reason::NotLeader, "the server stops"));
+                return Err(Refusal::new(
+                    Reason::NotLeader,
+                    "the server is shutting down",
+                ));
             }
         }
         id += if was_over || follows { END } else { "" };
@@ -320,7 +326,7 @@ impl Follower {
             .await;
         }
         if let bytes @ 1.. = offset.saturating_sub(self.number("offset")) {
-            let gap = json!({"message": format!("{bytes} bytes were dropped: the log has a limit"), "bytes": bytes});
+            let gap = json!({"message": format!("{bytes} bytes were dropped because of the log size limit"), "bytes": bytes});
             send(sink, sse::event(&id(offset), "gap", &gap)).await;
         }
         let stream = if self.ask.query.text("stream") == Some("stderr") {

@@ -1,4 +1,4 @@
-//! Output of tasks and execs as raw bytes, from an offset, followed while it grows.
+//! Serves task and exec output as raw bytes from an offset, optionally following it.
 
 mod locate;
 
@@ -49,7 +49,7 @@ impl Source {
         let first = self.tap.read(offset, app.streams.piece(), None).await?;
         if first.end && first.data.is_empty() && offset == 0 && self.was_written(app).await {
             return Err(Refusal::not_found(
-                "this output was removed to make room: its node's budget for output was used up, and of the namespace with most this job had most",
+                "this output was removed to free disk space: the node reached its log storage limit, and this job had the most output in the largest namespace",
             ));
         }
         let started_at = first.offset;
@@ -123,7 +123,7 @@ impl Source {
             self.tap.node = nodes
                 .iter()
                 .find_map(|id| app.control.node(*id))
-                .ok_or("its node has gone")?;
+                .ok_or("the task's node is not connected")?;
         }
         Ok(!is_to_come)
     }
@@ -155,7 +155,7 @@ impl Source {
             let wait = self.follow.then_some(WAIT);
             let read = tokio::select! {
                 () = sink.gone() => return self.tap.leave(next).await,
-                () = app.stop.cancelled() => return sink.break_off("the server stops").await,
+                () = app.stop.cancelled() => return sink.break_off("the server is shutting down").await,
                 read = self.tap.read(next, sink.piece(), wait) => read,
             };
             chunk = match read {
@@ -187,7 +187,7 @@ pub(crate) async fn which_exec(ask: &Ask, place: &Place) -> Answered<String> {
             Some(last) => last.id,
             None => {
                 return Err(Refusal::not_found(
-                    "nothing was run in this sandbox yet, so there is no output",
+                    "no command has run in this sandbox yet, so there is no output",
                 ));
             }
         },
@@ -234,9 +234,9 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     });
     let is_last = on.await.is_some();
     let mut missing = Refusal::not_found(match is_last && ran.is_none() {
-        true => format!("{of} is on the machine where it ran, which was removed from the cluster"),
+        true => format!("{of} is on a node that was removed from the cluster"),
         false => {
-            format!("no node that is connected has {of}; it may have been removed to make room")
+            format!("no connected node has {of}; it may have been removed to free disk space")
         }
     });
     let nodes = match ran {
@@ -282,14 +282,14 @@ async fn nodes_to_ask(
     let (nodes, holder) = locate::earlier(app, nodes, task).await?;
     let missing = |which| {
         Refusal::not_found(format!(
-            "no node that is connected has {}: it ran on one that {which}, or printed nothing; see prismctl node ls",
+            "no connected node has {}: the attempt ran on a node that {which}, or printed nothing; see prismctl node ls",
             locate::output_of(task)
         ))
     };
     match holder {
         // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
         _ if ask.query.flag("follow") && ask.prefers(&[BYTES, EVENTS]) == BYTES => Ok(nodes),
-        Holder::MaybeOffline => Err(missing("is away").retryable()),
+        Holder::MaybeOffline => Err(missing("is offline").retryable()),
         Holder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
             Err(missing("was removed"))
         }
@@ -328,7 +328,7 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
             let task = s.task(job.id(), index).ok_or_else(|| {
                 let last = job.record().tasks.saturating_sub(1);
                 Refusal::not_found(format!(
-                    "job {text} has no task {index}; they are 0 to {last}"
+                    "job {text} has no task {index}; valid indexes are 0 to {last}"
                 ))
             })?;
             let mut nodes: Vec<NodeId> = s.nodes().map(|n| n.record().id).collect();
@@ -344,7 +344,7 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                     () = app.stop.cancelled() => {}
                 }
                 // Whoever follows would take the refusal below for the end of the task.
-                let why = "the server stops, and the task is not over";
+                let why = "the server is shutting down, and the task has not finished";
                 return Err(Refusal::new(Reason::NotLeader, why).retryable());
             }
             if task.attempt == 0 && task.state.is_final() {
@@ -362,7 +362,7 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                 true => Refusal::new(Reason::WrongState, why),
                 false => Refusal::new(
                     Reason::WrongState,
-                    why + " yet; who follows it waits for that",
+                    why + " yet; follow the logs to wait for it",
                 )
                 .retryable(),
             });

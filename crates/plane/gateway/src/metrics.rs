@@ -1,4 +1,4 @@
-//! Counters of the gateway itself, and the text that Prometheus reads.
+//! Gateway metrics and the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -81,7 +81,7 @@ impl Metrics {
         why: &dyn std::fmt::Display,
     ) {
         self.refused(reason);
-        tracing::info!(%from, reason, %why, "a connection to the API is refused");
+        tracing::info!(%from, reason, %why, "refused a connection to the API");
     }
 
     /// Connections that were refused: to the API, and to the listener for members as that has counted them.
@@ -150,7 +150,11 @@ impl Metrics {
             }
         }
         let name = "prism_http_request_duration_seconds";
-        text.head(name, "histogram", "Time to the head of the answer.");
+        text.head(
+            name,
+            "histogram",
+            "Time until the response headers are ready.",
+        );
         for (route, series) in by_route {
             for (count, end) in series.buckets.iter().zip(BUCKETS) {
                 let labels = format!("route=\"{route}\",le=\"{end}\"");

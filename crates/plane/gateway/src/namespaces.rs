@@ -1,4 +1,4 @@
-//! `/namespaces`: their quotas and rules for keeping, and what of them is in use.
+//! Handlers for `/namespaces`: quotas, retention policies and usage.
 
 use std::sync::Arc;
 
@@ -104,7 +104,7 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
         sandboxes.filter(|b| b.spec.resources.disk.0 == 0 && (b.is_kept() || !b.state.is_final()));
     let uncounted = uncounted.map(|b| {
         let called = b.spec.name.as_ref().map_or(b.id.to_string(), Name::to_string);
-        format!("sandbox {called} was made without a size of disk, so the quota does not count its files (up to 10 GiB); one that is made from its snapshot is counted")
+        format!("sandbox {called} was created without a disk size, so the quota does not count its files (up to 10 GiB); recreate it from a snapshot to have them counted")
     });
     never.take(NAMED).chain(uncounted.take(NAMED)).collect()
 }
@@ -124,7 +124,7 @@ async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
         && sent["retention"] != serde_json::json!(retention_view(app, limits))
     {
         return Err(Refusal::invalid(
-            "retention is changed by POST /api/v1/namespaces/NAME/retention; leave it out here",
+            "retention cannot be changed here; use POST /api/v1/namespaces/NAME/retention",
         )
         .detail("field", "retention"));
     }
@@ -135,7 +135,7 @@ async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
         .flat_map(|fields| fields.keys());
     if let Some(beside) = fields.find(|field| known.get(field).is_none()) {
         return Err(Refusal::invalid(format!(
-            "unknown field {beside:?} beside quota"
+            "unknown field {beside:?} next to quota"
         )));
     }
     ask.body = answer::line(&sent["quota"]);
@@ -196,7 +196,7 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
             outcome: Outcome::Applied,
             ..Rejection::new(
                 Reason::NotFound,
-                format!("namespace {name} was put as asked, and removed by another request since"),
+                format!("namespace {name} was saved, but another request has since removed it"),
             )
         }
         .into()),

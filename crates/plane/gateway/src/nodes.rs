@@ -1,4 +1,4 @@
-//! `/nodes`.
+//! Handlers for `/nodes`.
 
 use std::sync::Arc;
 
@@ -169,26 +169,26 @@ pub(crate) fn health_view(control: &Control, node: &Node) -> NodeHealth {
     let mut reasons = Vec::new();
     match record.state {
         NodeState::Healthy => {}
-        NodeState::Suspect => reasons.push("its heartbeat is late".to_owned()),
+        NodeState::Suspect => reasons.push("the node's heartbeat is late".to_owned()),
         NodeState::Offline => {
-            reasons.push("it has not been heard of for longer than its lease".to_owned());
+            reasons.push("the node's lease expired without a heartbeat".to_owned());
         }
     }
     if let Some(drain) = drain_view(node) {
         reasons.push(format!(
-            "it is being emptied ({}: {} tasks and {} sandboxes are left); take work again: prismctl node uncordon {}",
+            "the node is being drained ({}: {} tasks and {} sandboxes are left); to resume scheduling, run prismctl node uncordon {}",
             drain.phase, drain.tasks, drain.sandboxes, record.name
         ));
     } else if record.cordoned {
         reasons.push(format!(
-            "it is cordoned; take work again: prismctl node uncordon {}",
+            "the node is cordoned; to resume scheduling, run prismctl node uncordon {}",
             record.name
         ));
     }
     match &live {
-        None => reasons.push("it is not connected to this server".to_owned()),
+        None => reasons.push("the node is not connected to this server".to_owned()),
         Some(live) if live.readings.pressure => {
-            reasons.push("its memory or disk is under pressure".to_owned());
+            reasons.push("the node's memory or disk is under pressure".to_owned());
         }
         Some(_) => {}
     }
@@ -241,7 +241,7 @@ pub(crate) async fn drain(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         Some(text) => {
             let limit = parse_duration(text).map_err(|why| {
                 Refusal::invalid(format!(
-                    "deadline: {why}; or none, for until it ends by itself"
+                    "deadline: {why}; use none to wait until the work finishes"
                 ))
             });
             Some(limit.map_err(|why| why.detail("field", "deadline"))?)
@@ -290,7 +290,7 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
             return Err(Refusal::new(
                 Reason::WrongState,
                 format!(
-                    "{text} is a server of the cluster; take it out with prismctl peer rm {text}"
+                    "{text} is a server of the cluster; remove it with prismctl peer rm {text}"
                 ),
             ));
         }
@@ -298,7 +298,9 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     if !is_worker && app.control.node(id).is_some() {
         return Err(Refusal::new(
             Reason::WrongState,
-            format!("node {text} is this server's own; it comes back as long as the server runs"),
+            format!(
+                "node {text} is this server's own node and cannot be removed while the server is running"
+            ),
         ));
     }
     if is_node {

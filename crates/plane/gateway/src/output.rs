@@ -1,4 +1,4 @@
-//! Reports, execs and files of a node, in wire types.
+//! Converts a node's run reports, execs and file entries to API types.
 
 use prism_api::{ExecView, ExitView, FileEntryView, FileType, Stream};
 use prism_link::{ExecInfo, FileEntry, FileKind};

@@ -1,4 +1,5 @@
-//! `/jobs/{id}/files`: what tasks have left, from the node that ran each, or through another from the bucket.
+//! Handlers for `/jobs/{id}/files`. Output files come from the node that ran the task, or from the
+//! bucket through another node.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -31,7 +32,7 @@ async fn job(app: &App, ask: &Ask) -> Answered<(JobId, u32)> {
         .await?;
     match ask.query.number("task") {
         _ if !spec.has_outputs() => Err(Refusal::invalid(format!(
-            "{} has no `outputs`, so no files of its tasks are kept",
+            "{} has no `outputs`, so its tasks' files are not saved",
             spec.name
         ))),
         Some(task) if task >= spec.task_count().into() => Err(Refusal::not_found(format!(
@@ -60,7 +61,7 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
         },
     );
     nodes.sort_by_key(|node| Some(node.id) != own);
-    let mut why = "no bucket has them".to_owned();
+    let mut why = "the files are not in a bucket".to_owned();
     for node in nodes.into_iter().take(ASKED_MAX) {
         match node.service.data(DataCall::Outputs(task)).await {
             Ok(answer) => {
@@ -80,7 +81,7 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
             Err(_) => {}
         }
     }
-    let node = row.node.as_deref().unwrap_or("of that time");
+    let node = row.node.as_deref().unwrap_or("(unknown)");
     Err(
         match row.node.is_some() && own.is_some_and(|own| app.control.node(own).is_none()) {
             true => Refusal::new(
@@ -90,7 +91,7 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
             .retryable(),
             false => Refusal::new(
                 Reason::Lost,
-                format!("its node {node} was removed or has lost them, and {why}"),
+                format!("its node {node} was removed or has lost the files, and {why}"),
             ),
         },
     )
@@ -104,7 +105,7 @@ async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, D
     );
     let path = std::path::Path::new(prism_spec::TASK_DIR).join(said);
     let absent =
-        |why: &str| Refusal::not_found(format!("task {task} has left no file {said:?}{why}"));
+        |why: &str| Refusal::not_found(format!("task {task} has no output file {said:?}{why}"));
     let row = tasks::rows(app, job, task, 1)
         .await
         .pop()
@@ -113,10 +114,10 @@ async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, D
     let (manifest, node) = find(app, job, &row).await?.ok_or_else(|| {
         match state.is_final() {
             true => absent(&format!(
-                ": it is {state}, and files of a run that fails are kept only with outputs.on_failure"
+                ": it is {state}, and files from failed attempts are saved only with outputs.on_failure"
             )),
             false => absent(&format!(
-                " yet: it is {state}, and they are kept at its end"
+                " yet: it is {state}, and outputs are saved when it finishes"
             ))
             .retryable(),
         }
@@ -228,7 +229,7 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             piece.offset += piece.length;
             if data.len() as u64 != piece.length || sink.send(data).await.is_err() {
                 return sink
-                    .break_off("the node does not give the rest of the file")
+                    .break_off("the node did not send the rest of the file")
                     .await;
             }
         }

@@ -1,4 +1,4 @@
-//! A socket that waits only so long for a client that takes nothing: a reader that stops reading is cut off.
+//! A socket with a write timeout, which disconnects clients that stop reading.
 
 use std::io;
 use std::pin::Pin;
@@ -89,7 +89,7 @@ impl Patient {
         ready!(stuck.as_mut().poll(context));
         Poll::Ready(Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            "the client took nothing for too long",
+            "timed out waiting for the client to read",
         )))
     }
 }

@@ -1,4 +1,4 @@
-//! `/cluster/peers`: the servers that keep the cluster's state.
+//! Handlers for `/cluster/peers`: the servers that replicate the cluster state.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -115,7 +115,7 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
             return Err(Refusal::new(
                 Reason::WrongState,
                 format!(
-                    "server {name} has {work} tasks and sandboxes, which would end with it; empty it first: prismctl node drain {name}"
+                    "server {name} has {work} tasks and sandboxes that would be stopped; drain it first: prismctl node drain {name}"
                 ),
             ));
         }
@@ -141,7 +141,7 @@ pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> A
         }
         if within >= THERE {
             let why = format!(
-                "without this server only {there} of {all} would be there, which is no majority; start the others first, or take it out first (prismctl peer rm) and then deny {id}"
+                "without this server only {there} of {all} would be online, which is not a majority; start the others first, or remove this server (prismctl peer rm) and then deny {id}"
             );
             return Err(Refusal::new(Reason::WrongState, why));
         }
@@ -163,7 +163,7 @@ async fn until_out(app: &App, number: u64) -> Answered<()> {
         }
     };
     tokio::time::timeout(LEAVING, out).await.map_err(|_| {
-let why = "the server is being taken out, and its vote may still be needed: leave it running until prismctl peer ls lists it no more";
+let why = "the server is being removed, but its vote may still be needed: leave it running until prismctl peer ls no longer lists it";
 Rejection::unknown(Reason::NotLeader, why).into()
 })
 }
@@ -187,11 +187,11 @@ fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> Answere
     let why = match lacks_majority(&replicas, gone.number).filter(|_| !one_will_do) {
         None => return Ok(()),
         Some((_, 0)) => {
-            "no other server is ready to take over; see how far they are with prismctl peer ls"
+            "no other server is ready to take over; check their progress with prismctl peer ls"
                 .to_owned()
         }
         Some((there, voters)) => format!(
-            "without this server only {there} of {voters} would be there, which is no majority; start the others first, or take those out first"
+            "without this server only {there} of {voters} would be online, which is not a majority; start or remove the offline servers first"
         ),
     };
     Err(Refusal::new(Reason::WrongState, why))

@@ -1,4 +1,5 @@
-//! The way of every request: id, route, role, query, body, key, handler, answer. One place, in this order, for all routes.
+//! The pipeline for every request, in order: request id, route, authorisation, query, body,
+//! idempotency key, handler, response.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -114,7 +115,7 @@ async fn respond(
         }
         Err(Refusal::new(
             Reason::Internal,
-            "a defect in the server ended this request; nothing more is known of it, look for its id in the server's log",
+            "the request failed with an internal error; search the server's log for the request id",
         ))
     });
     let response = match served {
@@ -170,7 +171,7 @@ async fn before_the_end(
         answer = served => answer,
         () = last_moment => {
             effect.abandon();
-            Err(Refusal::new(Reason::NotLeader, "the server stops").retryable())
+            Err(Refusal::new(Reason::NotLeader, "the server is shutting down").retryable())
         }
     }
 }
@@ -276,7 +277,7 @@ async fn serve(
     refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
     let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
-    let params = params.map_err(|why| Refusal::not_found(format!("the path: {why}")))?;
+    let params = params.map_err(|why| Refusal::not_found(format!("invalid path: {why}")))?;
     let query = query?;
     let (body, room) = body::read(app, route, &parts.headers, body).await?;
     let (key, digest_of_bytes) = match &caller {
@@ -337,7 +338,7 @@ fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> Answered<()> {
     {
         return Err(Refusal::new(
             Reason::Unauthenticated,
-            "only routes with server-sent events take access_token; send the token here as `Authorization: Bearer`",
+            "only routes with server-sent events accept access_token; send the token as `Authorization: Bearer`",
         ));
     }
     Ok(())
@@ -362,7 +363,7 @@ async fn caller(
     let hint = &app.config.token_hint;
     let caller = auth::check(&app.control, (&headers, client), route, hint).await?;
     if in_url.is_some() && caller.role > Role::Submitter {
-        let why = "URLs are written into logs, so access_token takes no operator's or administrator's token: prismctl token create NAME --role viewer";
+        let why = "access_token does not accept operator or administrator tokens, because URLs are often logged; use a viewer token: prismctl token create NAME --role viewer";
         return Err(Refusal::new(Reason::Forbidden, why));
     }
     Ok(Some(caller))
@@ -392,8 +393,9 @@ pub(crate) fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
         DiskRoom::Low(why) if adds(route.op) => why,
         _ => return Ok(()),
     };
-    let message =
-        format!("{why}; nothing was changed, what runs goes on: free space, then send it again");
+    let message = format!(
+        "{why}; nothing was changed, and running work continues: free space, then try again"
+    );
     let mut refusal = Refusal::new(Reason::Pressure, message)
         .with_status(507)
         .retryable();
@@ -437,7 +439,7 @@ fn unknown(parts: &request::Parts) -> Refusal {
         let method: String = parts.method.as_str().chars().take(20).collect();
         let allowed = allowed.join(", ");
         let mut refusal = Refusal::invalid(format!(
-            "{method} is not possible on {shown}; it takes {allowed}"
+            "{method} is not allowed on {shown}; allowed methods: {allowed}"
         ))
         .with_status(405);
         refusal.allow = Some(allowed.into());

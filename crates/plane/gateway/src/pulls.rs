@@ -1,4 +1,5 @@
-//! `/pulls`: images from registries. A name becomes a digest once, so that all nodes run the same.
+//! Handlers for `/pulls`: images from registries. A name is resolved to a digest once, so all nodes
+//! run the same image.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -30,13 +31,13 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
     let Some(Rejection { message: why, .. }) = first.filter(|e| e.reason != Reason::Lost) else {
         return Err(Rejection::retryable(
             Reason::Lost,
-            format!("no node that could get {name} is connected; try again"),
+            format!("no connected node can pull {name}; try again"),
         ));
     };
     Err(Rejection::new(
         Reason::Invalid,
         format!(
-            "no node has or can get {name}: {why}; an archive is given to them with: prismctl image load FILE"
+            "no node has or can pull {name}: {why}; to load it from an archive, run: prismctl image load FILE"
         ),
     ))
 }
@@ -163,11 +164,11 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     if app.control.read(|s| s.jobs().any(uses)).await {
         return Err(Refusal::new(
             Reason::Conflict,
-            format!("a job that is not over uses {name}"),
+            format!("an active job uses {name}"),
         ));
     }
     let mut answer = Err(Refusal::not_found(format!(
-        "no node that is connected has the image {name}"
+        "no connected node has the image {name}"
     )));
     for node in nodes(app, None).await? {
         match app

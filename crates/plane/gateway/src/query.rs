@@ -1,4 +1,5 @@
-//! The query of a request, checked against the route's row: unknown names, wrong values and repeats are refused.
+//! Validates query parameters against the route table, rejecting unknown names, invalid values and
+//! duplicates.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ impl Query {
         let text = text.unwrap_or_default();
         if text.len() > QUERY_MAX {
             return Err(Refusal::invalid(format!(
-                "the query has {} bytes; at most {QUERY_MAX} are read",
+                "the query string is {} bytes long; the limit is {QUERY_MAX}",
                 text.len()
             )));
         }
@@ -53,7 +54,7 @@ impl Query {
                 return Err(wrong(
                     param.name,
                     if matches!(param.name, "tasks" | "indexes") {
-                        "is given twice; put commas between them"
+                        "is given twice; separate multiple values with commas"
                     } else {
                         "is given twice"
                     },
@@ -155,7 +156,8 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
     let hint = match near {
         Some(near) => format!("; did you mean {near}"),
         None if route.op == Op::SweepResults => {
-            "; GET /api/v1/jobs/ID/results takes sweeps too, with state and follow".to_owned()
+            "; GET /api/v1/jobs/ID/results also works for sweeps, and accepts state and follow"
+                .to_owned()
         }
         None if route.op == Op::ExecEvents => {
             "; the exec's /output takes offset and format".to_owned()

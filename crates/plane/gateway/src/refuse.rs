@@ -1,4 +1,4 @@
-//! A "no" on its way to the client: a rejection, the status if it is not the reason's own, and details for programs.
+//! The API error type: a rejection, an HTTP status and machine-readable details.
 
 use prism_api::{ErrorBody, status_of};
 use prism_state::Corrupt;
@@ -30,7 +30,7 @@ impl Refusal {
 
     pub(crate) fn broken_body(why: &axum::Error) -> Self {
         Self::invalid(format!(
-            "the request body broke off: {why}; nothing was changed"
+            "the request body was interrupted: {why}; nothing was changed"
         ))
     }
 

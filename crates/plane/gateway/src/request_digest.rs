@@ -1,5 +1,5 @@
-//! A digest of JSON that is the same however it is written: whatever the order of its fields, its white space and its escapes. It is made while
-//! the text is read, since a body may have millions of values.
+//! A JSON digest that ignores field order, whitespace and escaping. It is computed while parsing
+//! because a body can contain millions of values.
 
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use sha2::{Digest, Sha256};

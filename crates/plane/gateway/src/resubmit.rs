@@ -1,5 +1,5 @@
-//! A job that is run again from what the API shows of it. Its `spec` is the stored form, which released programs read; so that is turned into a
-//! submission, and checked as any other is.
+//! Resubmits a job from its API representation. For compatibility with released clients, `spec` is
+//! the stored form, so it is converted to a submission and validated like any other.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -16,7 +16,8 @@ use crate::{answer, submit};
 
 /// A larger body is read as a submission only.
 const SPEC_MAX: usize = 1 << 20;
-const WHOLE: &str = "GET /api/v1/jobs/ID/submission has a job whole, in the form that is written";
+const WHOLE: &str =
+    "GET /api/v1/jobs/ID/submission returns the complete job in a form that can be submitted";
 
 /// `GET /jobs/{id}/submission`, and that of a sweep.
 pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
@@ -94,7 +95,7 @@ async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
     {
         return Err(Refusal::new(
             Reason::WrongState,
-            "this sweep was extended, and no one submission makes it; list the points of its results in search.list",
+            "this sweep was extended, so no single submission reproduces it; list the points from its results in search.list",
         ));
     }
     let mut files = spec.files.clone();
@@ -127,7 +128,7 @@ async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
         size += stored.value.len();
         if size > prism_spec::limits::BODY_MAX {
             return Err(Refusal::invalid(
-                "its files are more than one request takes",
+                "the job's files exceed the request size limit",
             ));
         }
         blobs.insert(file.sha256, decode_blob(&stored.key, &stored.value)?.into());
@@ -169,7 +170,7 @@ pub(crate) async fn read(
     if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
         return Err(refusal);
     }
-    let wrong = |why: String| Refusal::invalid(format!("the spec of a job: {why}; {WHOLE}"));
+    let wrong = |why: String| Refusal::invalid(format!("invalid job spec: {why}; {WHOLE}"));
     if sent["shortened"] == true {
         return Err(wrong("it is shortened to its first tasks".to_owned()));
     }
@@ -243,7 +244,7 @@ async fn refuse_milliseconds(
             before.filter(|before| before.0 >= LONG.0 / 1000 && *said == before.0)
         {
             let why = format!(
-                "{field}: {ms} is seconds here, and looks like the milliseconds of a job's spec: write \"{ms}ms\" or \"{ms}s\", or send that spec as it is"
+                "{field}: {ms} means seconds here, but looks like milliseconds copied from a job's spec: write \"{ms}ms\" or \"{ms}s\", or send that spec unchanged"
             );
             return Err(Refusal::invalid(why).detail("field", field));
         }

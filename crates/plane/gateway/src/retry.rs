@@ -1,4 +1,4 @@
-//! `POST /jobs/{id}/retry`, which may bring other limits.
+//! Handler for `POST /jobs/{id}/retry`, optionally with new limits.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(crate) async fn command(
         .control
         .read(|s| s.job(id).map(|job| job.spec().clone()))
         .await;
-    let old = old.ok_or_else(|| Refusal::not_found(format!("job {id} is gone")))?;
+    let old = old.ok_or_else(|| Refusal::not_found(format!("job {id} no longer exists")))?;
     let spec = Arc::new(old.with_limits(limits).map_err(Refusal::invalid)?);
     Ok(Command::RetryWith { id, spec, tasks })
 }

@@ -1,5 +1,5 @@
-//! Memory for what goes in and out: bodies and answers take room by their bytes, and wait a moment or are refused when
-//! there is none. So the total is bounded however many ask.
+//! Memory budgets for request and response bodies. When a budget is exhausted, requests wait
+//! briefly and are then rejected, which bounds memory use under any load.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Room {
 
     fn full(&self) -> Refusal {
         let message = format!(
-            "the server has no room left for {}: others take the {} MiB that there are; nothing was changed, send it again later",
+            "the server has no memory left for {}: other requests are using the {} MiB budget; nothing was changed, try again later",
             self.what,
             (self.most as usize * UNIT) >> 20
         );

@@ -1,4 +1,4 @@
-//! `/sandboxes`: listing, reading, ending; and finding the node that has one.
+//! Handlers for `/sandboxes`: list, read and stop sandboxes, and find a sandbox's node.
 
 use std::sync::Arc;
 
@@ -146,7 +146,9 @@ async fn await_stopped(
     if app.control.read(is_away).await {
         return Err(Refusal::new(
             Reason::WrongState,
-            format!("the files of sandbox {id} are on a node that is offline: prismctl node ls"),
+            format!(
+                "the files of sandbox {id} are on a node that is offline; see prismctl node ls"
+            ),
         )
         .retryable());
     }
@@ -167,7 +169,7 @@ async fn await_stopped(
     {
         return Err(Refusal::new(
             Reason::WrongState,
-            format!("sandbox {id} is still ending on its node; try again in a moment"),
+            format!("sandbox {id} is still stopping; try again in a moment"),
         )
         .retryable());
     }
@@ -200,7 +202,7 @@ pub(crate) async fn by_id(app: &Arc<App>, id: SandboxId) -> Answered<Response<Bo
             }
             answer::json(&view)
         }
-        None => Err(Refusal::not_found(format!("sandbox {id} is gone"))),
+        None => Err(Refusal::not_found(format!("sandbox {id} no longer exists"))),
     }
 }
 
@@ -251,14 +253,14 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
     }
     let record = app.control.read(|s| s.sandbox(id).cloned()).await;
     let Some(record) = record else {
-        return Err(Refusal::not_found(format!("sandbox {id} is gone")));
+        return Err(Refusal::not_found(format!("sandbox {id} no longer exists")));
     };
     if state == Some(SandboxState::Pending) && record.node.is_none()
         || state == Some(SandboxState::Starting) && !over
     {
         let why = app.control.explain(&id.to_string()).await?.sentence;
         let why = format!(
-            "sandbox {id} is {} ({why}); only a running one can be used: try again when it runs",
+            "sandbox {id} is {} ({why}); try again when it is running",
             record.state
         );
         return Err(Refusal::new(Reason::WrongState, why)
@@ -268,14 +270,14 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
     if state != Some(SandboxState::Running) && !(over && record.node.is_some()) {
         let why = jobs::some(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
         let then = if record.is_kept() {
-            format!(", and its files are kept: prismctl sandbox start {id}")
+            format!("; its files are kept, so you can restart it: prismctl sandbox start {id}")
         } else {
             String::new()
         };
         return Err(Refusal::new(
             Reason::WrongState,
             format!(
-                "sandbox {id} is {}{why}; only a running one can be used{then}",
+                "sandbox {id} is {}{why}, but must be running{then}",
                 record.state
             ),
         )
@@ -288,7 +290,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
         Some((on, node)) => Ok(Place { id, on, node }),
         None => Err(Refusal::new(
             Reason::Lost,
-            format!("the node of sandbox {id} is not connected; try again when it is back"),
+            format!("the node of sandbox {id} is not connected; try again when it reconnects"),
         )
         .retryable()),
     }

@@ -1,4 +1,4 @@
-//! `/secrets`: values go in, and come out only on the nodes.
+//! Handlers for `/secrets`. Values are write-only in the API and are delivered only to nodes.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -60,7 +60,7 @@ pub(crate) async fn set(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     let (namespace, name) = named(app, ask).await?;
     if !(1..=limits::SECRET_MAX).contains(&ask.body.len()) {
         return Err(Refusal::invalid(format!(
-            "a secret has 1 to {} bytes",
+            "a secret must be 1 to {} bytes long",
             limits::SECRET_MAX
         )));
     }

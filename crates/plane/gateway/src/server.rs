@@ -1,4 +1,4 @@
-//! The listener: accepts connections within a bound, cuts slow clients off, drains at the end.
+//! The HTTP listener: limits connections, disconnects slow clients and drains on shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ impl Gateway {
         let connection = http.serve_connection(TokioIo::new(stream), service);
         tokio::select! {
             ended = connection => if let Err(error) = ended {
-                tracing::debug!(%error, "a connection of another server ended");
+                tracing::debug!(%error, "a connection from another server closed");
             },
             () = self.shutdown.cancelled() => {}
         }
@@ -150,7 +150,7 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
         .await
         .is_err()
     {
-        tracing::info!("open requests were cut off at the end");
+        tracing::info!("aborted unfinished requests at shutdown");
     }
 }
 
@@ -206,11 +206,11 @@ impl Guest {
             !asked.load(Ordering::Relaxed)
         };
         tokio::select! {
-            true = is_mute => self.gateway.desk.common.metrics.turned_away(peer, "slow", &"no request came in time"),
+            true = is_mute => self.gateway.desk.common.metrics.turned_away(peer, "slow", &"timed out waiting for a request"),
             ended = connection => if let Err(why) = ended {
                 self.gateway.desk.common.metrics.cut(peer, &why, asked.load(Ordering::Relaxed));
             },
-            () = self.place.given_away() => tracing::debug!("an idle connection gave way to another"),
+            () = self.place.given_away() => tracing::debug!("closed an idle connection to accept a new one"),
         }
     }
 }
@@ -260,8 +260,7 @@ fn refuse_open(address: SocketAddr) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidInput,
         format!(
-            "the API will not be served on {address} without TLS, for that is off loopback; nothing was started. \
-             Serve it on 127.0.0.1:{port}, or with TLS"
+            "cannot serve the API on the non-loopback address {address} without TLS; nothing was started. Use 127.0.0.1:{port}, or enable TLS"
         ),
     )
 }

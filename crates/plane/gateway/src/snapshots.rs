@@ -1,4 +1,5 @@
-//! Snapshots. Each lies on the node where it was taken, and belongs to the namespace of its sandbox.
+//! Snapshot handlers. A snapshot is stored on the node that took it and belongs to its sandbox's
+//! namespace.
 
 use std::sync::Arc;
 
@@ -101,15 +102,15 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
     }
     let refusal = match (all.pop(), all.pop()) {
         (Some(one), None) => return Ok(one),
-        (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("the snapshots {} and {} are both called {shown:?}: say which by its id", one.view.id, other.view.id)),
-        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no node that is there has a snapshot {shown:?}; it may be on one that is offline: prismctl node ls")).retryable(),
+        (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("snapshots {} and {} are both named {shown:?}: use an id instead", one.view.id, other.view.id)),
+        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
         (None, _) if silent > 0 => Refusal::new(
             Reason::Lost,
-            format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not answer; nothing was changed, try again when they are back: prismctl node ls"),
+            format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
         ).retryable(),
         (None, _) => Refusal::not_found(match within.zip(elsewhere) {
             Some((here, (id, there))) => format!("there is no snapshot {shown:?} in the namespace {here}; {there} has one: {id}"),
-            None => format!("there is no snapshot {shown:?} that this token sees"),
+            None => format!("there is no snapshot {shown:?} visible to this token"),
         }),
     };
     Err(refusal.detail("field", "snapshot"))
@@ -128,7 +129,7 @@ pub(crate) async fn resolve(
     let (room, size) = (spec.resources.disk, found.view.bytes);
     if room.0 > 0 && size > room.0.saturating_add(found.view.files * ENTRY) {
         let size = Bytes(size.next_multiple_of(1 << 20));
-        let why = format!("resources.disk: {room} is less than the snapshot, which has {size}");
+        let why = format!("resources.disk: {room} is less than the snapshot size of {size}");
         return Err(Refusal::invalid(why).detail("field", "resources.disk"));
     }
     spec.snapshot = Some(found.view.id);
@@ -157,7 +158,7 @@ pub(crate) async fn list_all(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bod
     let within = ask.query.text("namespace");
     let (all, silent) = seen(app, ask).await;
     if silent > offline(app).await {
-        let why = "a node that is not offline did not say which snapshots it has; try again, or see: prismctl node ls";
+        let why = "an online node did not report its snapshots; try again, or see prismctl node ls";
         return Err(Refusal::new(Reason::Lost, why).retryable());
     }
     let views = all.into_iter().map(|found| found.view);
@@ -184,7 +185,7 @@ fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> Answered<()> {
         return Ok(());
     };
     let why = format!(
-        "sandbox {} is yet to start from snapshot {snapshot}; wait until it runs, or remove it",
+        "sandbox {} is waiting to start from snapshot {snapshot}; wait until it is running, or remove the sandbox",
         twin.id
     );
     Err(Refusal::new(Reason::Conflict, why))
@@ -284,7 +285,7 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         return Err(Refusal::new(
             Reason::Conflict,
             format!(
-                "there is a snapshot {name} already; use another name, or remove it: prismctl sandbox snapshot rm {name}"
+                "snapshot {name} already exists; use another name, or remove it: prismctl sandbox snapshot rm {name}"
             ),
         ));
     }
@@ -293,7 +294,7 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         .await?
         .pop();
     let taken = taken
-        .ok_or_else(|| Refusal::new(Reason::Internal, "the node says nothing of the snapshot"))?;
+        .ok_or_else(|| Refusal::new(Reason::Internal, "the node did not return the snapshot"))?;
     within_quota(app, namespace, &*place.node, &taken).await?;
     answer::json(&app.control.read(|state| view(state, place.on, taken)).await)
 }

@@ -1,4 +1,4 @@
-//! The form of server-sent events.
+//! Encodes server-sent events.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -70,14 +70,14 @@ pub(crate) async fn try_again(refusal: Response<Body>) -> Response<Body> {
 }
 
 pub(crate) fn foreign_id() -> Refusal {
-    Refusal::invalid("Last-Event-ID is not an id that this stream gave out; start again without it")
+    Refusal::invalid("Last-Event-ID is not valid for this stream; start again without it")
         .detail("field", "last_event_id")
 }
 
 pub(crate) fn expired(why: &str) -> Refusal {
     Refusal::new(
         Reason::Expired,
-        format!("the stream cannot be gone on with: {why}; start again without Last-Event-ID"),
+        format!("cannot resume the stream: {why}; start again without Last-Event-ID"),
     )
 }
 

@@ -1,4 +1,4 @@
-//! Bodies that are written while they are sent: a bounded queue between the writer's task and the connection.
+//! Streaming response bodies, with a bounded queue between the writer task and the connection.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ impl Sink {
 
     /// Breaks the answer off, so that the reader sees that it is not complete.
     pub(crate) async fn break_off(&self, why: &str) {
-        tracing::debug!(why, "a streamed answer broke off");
+        tracing::debug!(why, "a streaming response was aborted");
         // Nobody to tell when the reader has gone first.
         let _sent = self
             .pieces

@@ -1,4 +1,5 @@
-//! Submissions: a body read by `prism-spec`, an id, a seed, a command. Also waits for a sandbox to run.
+//! Handles submissions: parses the body with `prism-spec`, assigns an id and a seed, and proposes
+//! the command. Also waits for sandboxes to start.
 
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ impl From<SpecError> for Refusal {
 pub(crate) fn unexpected(reply: &Reply) -> Refusal {
     Refusal::new(
         Reason::Internal,
-        format!("the control plane answered {reply:?}, which is not an answer to this"),
+        format!("unexpected reply from the control plane: {reply:?}"),
     )
 }
 
@@ -120,7 +121,7 @@ fn put_into(sight: &prism_state::Sight, namespace: &mut prism_types::Name) -> An
         Some(said) if namespace.as_str() == "default" => namespace.clone_from(said),
         Some(said) if said != namespace => {
             return Err(Refusal::invalid(format!(
-                "the query says namespace {said}, and the body {namespace}"
+                "the query specifies namespace {said}, but the body specifies {namespace}"
             ))
             .detail("field", "namespace"));
         }
@@ -145,7 +146,7 @@ async fn refuse_without_memory(app: &App) -> Answered<()> {
     };
     let (taken, memory) = (taken.0 >> 20, memory.0 >> 20);
     let why = format!(
-        "jobs and their results take {taken} MiB of the server's {memory} MiB of memory; what runs goes on: see prismctl namespace ls, and remove some (prismctl job rm) or keep less (prismctl namespace set --keep)"
+        "jobs and their results use {taken} MiB of the server's {memory} MiB of memory; running work continues. Check usage with prismctl namespace ls, then remove jobs (prismctl job rm) or shorten retention (prismctl namespace set --keep)"
     );
     Err(Refusal::new(Reason::Pressure, why).retryable())
 }

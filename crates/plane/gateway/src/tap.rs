@@ -1,4 +1,5 @@
-//! One output of one node, on its way to a reader that may be slow. The node keeps what a reader still wants, as long as it is told.
+//! Reads one output stream from a node for a possibly slow client. The node retains unread output
+//! as long as the reader keeps reporting its position.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A job's tasks, and their recorded results read from the store, block by block.
+//! Reads a job's tasks and their stored results, one block at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -210,7 +210,10 @@ fn unsaid(record: &ResultRecord) -> String {
         }
         ExitStatus::Signal(signal) => {
             let signal = signal_text(signal);
-            format!("{signal} ended it{}", unless(", and it printed nothing"))
+            format!(
+                "it was killed by {signal}{}",
+                unless(" and printed nothing")
+            )
         }
         ExitStatus::Unknown => record
             .reason

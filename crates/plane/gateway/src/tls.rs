@@ -1,4 +1,5 @@
-//! TLS before HTTP: within a bound of time, whoever speaks something else is told so in a line, and every refusal is counted.
+//! Accepts TLS connections with a handshake timeout. Plain HTTP clients get a one-line hint, and
+//! every rejection is counted.
 
 use std::io;
 use std::net::SocketAddr;
@@ -45,19 +46,19 @@ pub(crate) async fn shake(
         Ok(Err(why)) => why,
         Err(_) => Turned::Tls(io::Error::new(
             io::ErrorKind::TimedOut,
-            "the handshake did not come in time",
+            "the TLS handshake timed out",
         )),
     };
     let (kind, why) = match why {
         Turned::Plain => (
             "plaintext",
-            "it speaks HTTP without TLS, which is spoken on loopback only".to_owned(),
+            "the client sent HTTP without TLS, which is allowed only on loopback".to_owned(),
         ),
-        Turned::Strange => ("malformed", "it begins no TLS handshake".to_owned()),
+        Turned::Strange => ("malformed", "the client sent no TLS handshake".to_owned()),
         Turned::Tls(why) => (handshake_kind(&why), why.to_string()),
     };
     metrics.refused(kind);
-    tracing::info!(%from, reason = kind, %why, "a connection to the API is refused");
+    tracing::info!(%from, reason = kind, %why, "refused a connection to the API");
     None
 }
 

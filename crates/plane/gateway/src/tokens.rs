@@ -1,4 +1,4 @@
-//! `/tokens`.
+//! Handlers for `/tokens`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) fn limit_of<T: Ord + Clone>(
         .is_some_and(|s| s.is_empty() || s.len() > LISTED_MAX)
     {
         return Err(Refusal::invalid(format!(
-            "{field} is to name 1 to {LISTED_MAX}; leave it out for no limit"
+            "{field} must have 1 to {LISTED_MAX} entries; omit it for no limit"
         ))
         .detail("field", field));
     }
@@ -78,7 +78,7 @@ pub(crate) fn check_name(name: &str) -> Answered<()> {
     let fits = (1..=NAME_MAX).contains(&name.chars().count());
     if !fits || name.chars().any(char::is_control) {
         return Err(Refusal::invalid(format!(
-            "name is to be 1 to {NAME_MAX} characters without control characters"
+            "name must be 1 to {NAME_MAX} characters without control characters"
         ))
         .detail("field", "name"));
     }
@@ -92,17 +92,16 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let length = body.expires_in.as_deref().map(parse_duration).transpose();
     let length = length.map_err(|why| Refusal::invalid(why).detail("field", "expires_in"))?;
     if length.is_some_and(|length| length.0 == 0) {
-        return Err(Refusal::invalid(
-            "expires_in is no time at all: the token would never be good",
-        )
-        .detail("field", "expires_in"));
+        return Err(
+            Refusal::invalid("expires_in must be greater than zero").detail("field", "expires_in")
+        );
     }
     let expires = length.map(|length| app.control.now().after(length));
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|e| {
         Refusal::new(
             Reason::Internal,
-            format!("the system gives no random numbers: {e}"),
+            format!("cannot get random bytes from the operating system: {e}"),
         )
     })?;
     let (ms, entropy) = app.control.mint();

@@ -1,4 +1,5 @@
-//! `/volumes`. A managed one is a folder of one node, and the cluster knows of it by what that node offers.
+//! Handlers for `/volumes`. A managed volume is a directory on one node, which advertises it to the
+//! cluster.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -40,7 +41,7 @@ pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
 fn away() -> Refusal {
     Refusal::new(
         Reason::Lost,
-        "the node for the volume does not answer; try again when it is back: prismctl node ls",
+        "the volume's node is not responding; try again when it reconnects: prismctl node ls",
     )
     .retryable()
 }
@@ -72,7 +73,7 @@ pub(crate) async fn change(
             .ok_or_else(|| {
                 Rejection::unknown(
                     Reason::Lost,
-                    "the node of the volume has not told of the change in time; see prismctl volume ls",
+                    "timed out waiting for the volume's node to confirm the change; see prismctl volume ls",
                 )
             })?;
     }
@@ -97,7 +98,7 @@ pub(crate) fn place(
         || quota.is_some_and(|quota| own.iter().sum::<u64>().saturating_add(more) > quota.0)
     {
         return Err(Refusal::invalid(format!(
-            "volumes: namespace {namespace} has {} of at most {VOLUMES_MAX}, with {}{}; see prismctl volume ls, and remove some with `volume rm`, or `job rm` of their owner",
+            "volumes: limit reached: namespace {namespace} has {} of at most {VOLUMES_MAX} volumes, totalling {}{}; list them with prismctl volume ls, and remove some with `volume rm`, or with `job rm` on the job that owns them",
             own.len(),
             Bytes(own.iter().sum()),
             quota.map_or(String::new(), |quota| format!(" of a quota of {quota}"))
@@ -121,13 +122,13 @@ pub(crate) fn place(
     match best {
         Some((false, ..)) if among.len() > 1 => Err(Refusal::new(
             Reason::WrongState,
-            "volumes: the nodes that suit it and have room are cordoned or drained; try again after prismctl node uncordon",
+            "volumes: all eligible nodes with enough free disk are cordoned or drained; try again after prismctl node uncordon",
         )
         .retryable()),
         Some((_, true, _, id)) => Ok(id),
         Some(_) => Err(away()),
         None => Err(Refusal::invalid(format!(
-            "volumes: no node that suits it has {} of disk free",
+            "volumes: no eligible node has {} of disk free",
             Bytes(more)
         ))),
     }
@@ -220,7 +221,7 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
     match app.control.read(hides).await {
         true => Err(Refusal::new(
             Reason::Conflict,
-            format!("volumes: a node offers a folder as {name}: take another name"),
+            format!("volumes: a node already offers a directory as {name}; choose another name"),
         )),
         false => Ok(()),
     }
@@ -234,8 +235,11 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .await
         .into_iter()
         .find(|(own, _)| *own == key);
-    let (_, view) = found
-        .ok_or_else(|| Refusal::not_found(format!("namespace {namespace} keeps no such volume")))?;
+    let (_, view) = found.ok_or_else(|| {
+        Refusal::not_found(format!(
+            "namespace {namespace} has no such persistent volume"
+        ))
+    })?;
     let usage = crate::pulls::usage(app, DataCall::Volumes).await;
     answer::json(&VolumeView {
         used: usage
@@ -275,7 +279,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .and_then(|(node, _)| s.node(node))
         {
             let why = format!(
-                "it is on the node {}, until that or the volume is removed",
+                "the volume is on node {} and stays there until the node or the volume is removed",
                 node.record().name
             );
             return Err(Refusal::new(Reason::Conflict, why));
@@ -326,10 +330,10 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
         match job.or(sandbox) {
-            Some(user) => Err(Refusal::new(Reason::Conflict, format!("{user} uses it"))),
+            Some(user) => Err(Refusal::new(Reason::Conflict, format!("the volume is in use by {user}"))),
             None => find(s, &key).ok_or_else(|| {
                 Refusal::not_found(format!(
-                    "namespace {namespace} keeps no such volume; one with an owner is removed with that"
+                    "namespace {namespace} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner"
                 ))
             }),
         }
@@ -351,7 +355,7 @@ fn check(ask: &Ask, namespace: &Name, body: &VolumeCreate) -> Answered<()> {
             .is_some_and(|said| said != namespace.as_str())
     {
         return Err(Refusal::invalid(
-            "only size and node are set here: the namespace is that of ?namespace=, and read_only is said by the work that uses it",
+            "only size and node can be set here: pass the namespace as ?namespace=, and set read_only in the job or sandbox that mounts the volume",
         ));
     }
     if body.size < Bytes::mib(1) {

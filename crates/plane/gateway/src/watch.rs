@@ -1,4 +1,4 @@
-//! Answers that go on: each ends when the token that asked for it is revoked or expires.
+//! Ends streams and long polls when their token is revoked or expires.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(crate) fn place(app: &App, ask: &Ask) -> Answered<Option<OwnedSemaphorePermi
         .try_acquire_owned()
         .map(Some)
         .map_err(|_| {
-            let why = "as many follow events and output as this server has connections for; end some, or raise its limit of open files";
+            let why = "too many clients are following events or output; close some streams, or raise the server's limit on open files";
             Refusal::new(Reason::Overloaded, why).retryable()
         })
 }
@@ -88,7 +88,7 @@ pub(crate) async fn until(
         () = app.stop.cancelled() => Ok(()),
         Some(()) = token_ends => Err(Refusal::new(
             Reason::Unauthenticated,
-            "the token has expired or was revoked while this request waited",
+            "the token expired or was revoked while this request was waiting",
         )),
     }
 }
@@ -100,7 +100,7 @@ async fn over(app: Arc<App>, caller: Caller) {
         let left = left.map_or(Duration::MAX, |ms| Duration::from_millis(ms + 1));
         tokio::time::sleep(app.config.token_check.min(left)).await;
         if !auth::is_good(&app.control, &caller).await {
-            tracing::info!(token = %caller.token, "a stream ended: its token is no longer good");
+            tracing::info!(token = %caller.token, "closed a stream because its token is no longer valid");
             return;
         }
     }
@@ -115,7 +115,7 @@ impl HttpBody for Watched {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         if self.over.as_mut().poll(context).is_ready() {
-            let why = std::io::Error::other("the token is no longer good");
+            let why = std::io::Error::other("the token is no longer valid");
             return Poll::Ready(Some(Err(axum::Error::new(why))));
         }
         Pin::new(&mut self.body).poll_frame(context)

@@ -1,4 +1,4 @@
-//! Namespaces through the API, streams that end with their token, and audit events of every change.
+//! Tests namespaces, the closing of streams when their token becomes invalid, and audit events.
 
 use crate::harness;
 

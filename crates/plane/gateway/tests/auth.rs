@@ -1,4 +1,4 @@
-//! Who may do what: every row of the table with every role, made from the table itself.
+//! Tests authorisation for every route and role, with cases generated from the route table.
 
 use crate::harness;
 

@@ -1,4 +1,5 @@
-//! Bad input: every case gets a whole error body with a fitting status, changes nothing, and the server goes on.
+//! Tests that bad input gets a complete error body and the right status, changes nothing and leaves
+//! the server running.
 
 use crate::harness;
 
@@ -228,7 +229,11 @@ fn targets() -> Vec<Case> {
         Case(key(""), 400, "idempotency-key"),
         Case(key("a b"), 400, "idempotency-key"),
         Case(key(&"k".repeat(129)), 400, "128"),
-        Case(key("a").header("idempotency-key", "b"), 400, "one text"),
+        Case(
+            key("a").header("idempotency-key", "b"),
+            400,
+            "idempotency-key",
+        ),
     ];
     let plain = TARGETS.iter();
     cases.extend(

@@ -1,4 +1,4 @@
-//! Jobs, sweeps, nodes and events through the API, with a real control plane and a played node.
+//! Tests the job, sweep, node and event routes with a real control plane and a fake node.
 
 use crate::harness;
 

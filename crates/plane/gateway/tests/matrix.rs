@@ -1,5 +1,5 @@
-//! Who may do what: every row of the table with every role, every kind of token and every namespace, made from the table itself
-//! and held against a real gateway.
+//! Tests authorisation on a real gateway for every combination of route, role, token type and
+//! namespace.
 
 use crate::harness;
 

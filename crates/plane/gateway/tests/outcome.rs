@@ -1,4 +1,4 @@
-//! `not_applied` is a promise: it is never said of a request that was, or may have been, carried out.
+//! Tests that `not_applied` is never reported for a request that may have been applied.
 
 use crate::harness;
 

@@ -1,5 +1,5 @@
-//! Requests that are sent again under their idempotency key, when what they did is no longer so: they are answered as they were, or
-//! that they were carried out.
+//! Tests idempotent retries after the state has changed: they return the original response or
+//! report that the request was already applied.
 
 use crate::harness;
 
@@ -36,7 +36,7 @@ async fn a_put_that_a_delete_overtook_says_that_it_was_applied() {
         why["message"]
             .as_str()
             .unwrap()
-            .contains("removed by another request"),
+            .contains("has since removed it"),
         "{why}"
     );
     let there = |s: &State| s.find_namespace("team", &Sight::everything()).is_ok();

@@ -1,4 +1,4 @@
-//! Sandboxes through the API, on a played node.
+//! Tests the sandbox routes with a fake node.
 
 use crate::harness;
 

@@ -1,4 +1,4 @@
-//! Slow and many clients: cut off, bounded, and never in the way of others.
+//! Tests that slow or numerous clients are limited and cannot block others.
 
 use crate::harness;
 

@@ -1,4 +1,4 @@
-//! The API over TLS: who is let in with a certificate and who is not, and what becomes of those who speak something else.
+//! Tests the API over TLS: client certificate authentication and clients that do not use TLS.
 
 #![allow(clippy::too_many_lines, reason = "tables of cases")]
 

@@ -1,5 +1,5 @@
-//! The environment of a task that is a plain process of whoever started this node: programs and their
-//! libraries are found where they are for that person, unless the job says where.
+//! Builds the environment of an unsandboxed task. It inherits the program and library search paths
+//! of the user who started the node, unless the job sets its own.
 
 use std::path::Path;
 use std::sync::LazyLock;

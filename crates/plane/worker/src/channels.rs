@@ -1,4 +1,4 @@
-//! The open channels into this node's sandboxes.
+//! Tracks open channels (byte streams) to this node's sandboxes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -169,12 +169,12 @@ pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 
 fn closed() -> NodeError {
     not_found(
-        "the channel is closed: by request, or its sandbox ended, its node was restarted, a read of it broke off, or it was not used for a minute",
+        "the channel is closed; channels close on request, when the sandbox stops or its node restarts, after an interrupted read, or after a minute of inactivity",
     )
 }
 
 fn broken(e: io::Error) -> NodeError {
-    Rejection::new(Reason::WrongState, format!("the channel broke: {e}"))
+    Rejection::new(Reason::WrongState, format!("channel I/O failed: {e}"))
 }
 
 /// Carries a call out.
@@ -245,7 +245,9 @@ fn open(shared: &Shared, sandbox: SandboxId, to: Endpoint) -> Result<ChannelAnsw
     if shared.channels.is_full(sandbox) {
         return Err(Rejection::retryable(
             Reason::Overloaded,
-            format!("the sandbox has {OPEN_MAX} connections and copies open, as many as it may"),
+            format!(
+                "the sandbox has reached its limit of {OPEN_MAX} open connections and file transfers"
+            ),
         ));
     }
     let run = RunId::sandbox(sandbox);

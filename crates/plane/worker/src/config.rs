@@ -1,4 +1,4 @@
-//! What a worker is told at its start.
+//! Worker configuration.
 
 use std::path::PathBuf;
 

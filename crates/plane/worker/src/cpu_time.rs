@@ -1,4 +1,4 @@
-//! How long this node's processors were busy: the machine's, or the share of them that its container is limited to.
+//! Measures CPU busy time for the host, or relative to the CPU quota inside a container.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! How much of a disk this account can have: what the file system has left, or its quota there.
+//! Measures the disk space available to this user, taking file system quotas into account.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};

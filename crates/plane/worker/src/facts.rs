@@ -1,4 +1,4 @@
-//! What this machine is and how busy it is: real readings from the kernel, `None` where it does not tell.
+//! Reads the node's hardware facts and utilisation from the kernel. Unavailable values are `None`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -327,7 +327,7 @@ impl Meter {
             |e: &std::io::Error| matches!(Errno::from_io_error(e), Some(Errno::ROFS | Errno::IO));
         let refused = tried.err().filter(is_of_disk);
         if let Some(error) = refused.as_ref().filter(|_| !self.is_read_only) {
-            tracing::error!(%error, data = %self.data_dir.display(), "the disk takes no writes; this node takes no work until it does");
+            tracing::error!(%error, data = %self.data_dir.display(), "the disk is not writable; this node accepts no work until that is fixed");
         }
         self.is_read_only = refused.is_some();
         self.is_read_only

@@ -1,8 +1,6 @@
-//! A job's files on this node: written once, laid read-only over the image of each of its tasks.
-//!
-//! `jobs/<job>/common/work/…` holds what every task gets, `jobs/<job>/runner-<n>/work/…` and `jobs/<job>/aggregate/work/…`
-//! what only some do. Files that only their owner may read are in `jobs/<job>/private/<part>/…` and are written anew for each task, since
-//! those of a layer belong to nobody in it. A directory appears under its final name only when it is complete.
+//! Writes a job's files once, atomically, as read-only layers under `jobs/<job>/`: `common`,
+//! `runner-<n>` and `aggregate`. Owner-only files go in `private/<part>` and are copied for each
+//! task, because the task's user does not own files in a layer.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,7 +68,7 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
             let content = blobs.get(file.sha256.as_str()).ok_or_else(|| {
                 io::Error::new(
                     io::ErrorKind::NotFound,
-                    format!("the content of {} did not come with the job", file.path),
+                    format!("the content of {} was not sent with the job", file.path),
                 )
             })?;
             write_file(root, file, content, changed)?;
@@ -144,7 +142,7 @@ fn write_file(
     {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("{:?} leaves the working directory", file.path),
+            format!("{:?} is outside the working directory", file.path),
         ));
     }
     let path = root.join(relative);

@@ -1,7 +1,6 @@
-//! A checked file of records that is only added to, and written anew when most of it is of the past.
-//!
-//! One write adds a record, and no file is made or removed for it. That survives the daemon; the machine it survives once somebody
-//! has synced it, which nothing waits for. Used by the table of sandboxes; never decides what a record means.
+//! An append-only, checksummed journal for the sandbox table, compacted when most records are
+//! obsolete. An append is one write and survives a daemon crash. It survives a host crash only
+//! after a sync, which callers do not wait for.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -169,7 +168,7 @@ impl Damage {
     fn told_of(self, path: &Path) -> io::Error {
         let Self { at, what } = self;
         let text = format!(
-            "{} is damaged at byte {at}: {what}; nothing was started or changed; remove the file to go on, which removes the sandboxes of this node with their files",
+            "{} is damaged at byte {at}: {what}; nothing was started or changed; to continue, remove the file, which deletes this node's sandboxes and their files",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, text)
@@ -192,7 +191,7 @@ fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize),
         ));
     }
     if boot_of(bytes).is_none() {
-        return Err(damage(0, "it does not begin as such a file does"));
+        return Err(damage(0, "the file header is invalid"));
     }
     let (mut records, mut at) = (Vec::new(), START);
     while let Some(head) = bytes[at..].first_chunk::<HEAD>() {
@@ -201,10 +200,7 @@ fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize),
             u32::from_le_bytes(*word.expect("four bytes are there"))
         };
         if crc32fast::hash(&head[..8]) != word(2) {
-            return Err(damage(
-                at,
-                "the head of a record does not match its checksum",
-            ));
+            return Err(damage(at, "a record header does not match its checksum"));
         }
         let Some(body) = bytes[at + HEAD..].get(..word(0) as usize) else {
             break;

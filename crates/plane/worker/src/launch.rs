@@ -1,4 +1,4 @@
-//! From a task or sandbox spec to what the runtime is asked to launch.
+//! Converts task and sandbox specs to runtime launch requests.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -99,12 +99,12 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
     match spec.isolation {
         IsolationSpec::Sandbox if !plain_instead => Ok((Isolation::Sandboxed, false)),
         _ if spec.image != ImageRef::Host => refuse(
-            "an image needs a sandbox, and this is a plain process; `prismctl doctor` says what this machine lacks",
+            "an image needs a sandbox, but this task would run unsandboxed; run `prismctl doctor` to check sandbox support on this node",
         ),
         IsolationSpec::Sandbox => Ok((Isolation::Plain, true)),
         IsolationSpec::None if config.allow_plain => Ok((Isolation::Plain, false)),
         IsolationSpec::None => refuse(
-            "this node does not run tasks with `isolation: none`; start it with --allow-plain, or leave the line out",
+            "this node does not run tasks with `isolation: none`; start it with --allow-plain, or remove that setting",
         ),
     }
 }
@@ -134,7 +134,7 @@ fn scratch_of(
 fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<PathBuf>, RuntimeError> {
     if !spec.volumes.is_empty() && !config.allow_plain {
         return Err(RuntimeError::Unsupported(
-            "this node shows tasks none of its folders; start it with --allow-plain, or leave `volumes` out".to_owned(),
+            "this node does not allow mounting host directories; start it with --allow-plain, or remove `volumes`".to_owned(),
         ));
     }
     let volume = |v: &VolumeSpec| {
@@ -279,7 +279,7 @@ pub(crate) fn task(
 }
 
 /// Why nothing can be done that needs a sandbox's files on disk.
-pub(crate) const IN_MEMORY: &str = "sandboxes have their files in memory here, without snapshots and gone at a stop, for the data directory can carry no overlay; put it on a volume (prismd --data-dir)";
+pub(crate) const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
 
 /// Where a sandbox's files are, and how many bytes they may take.
 pub(crate) fn scratch_and_limit(
@@ -365,7 +365,7 @@ pub(crate) fn exec_env(
         secrets
             .map_err(|e| {
                 RuntimeError::Unavailable(format!(
-                    "its secrets cannot be read: {e}; stop and start it"
+                    "cannot read the sandbox's secrets: {e}; stop the sandbox and start it again"
                 ))
             })?
             .iter(),

@@ -1,6 +1,6 @@
-//! The node's lease, under which it runs what may run once only: from the moment at which it asked a question that a leader has answered.
-//!
-//! It says until when such runs may live; whoever runs them ends them then, whatever becomes of this process. Never says who leads.
+//! The node's lease for single-instance tasks, counted from when it sent the last request that a
+//! leader acknowledged. The runtime kills these tasks at expiry even if this process has died. The
+//! lease does not identify the leader.
 
 use prism_runtime::BootMs;
 use prism_types::LEASE_KILL;

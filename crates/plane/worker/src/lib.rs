@@ -1,8 +1,6 @@
-//! The node: one session with the control plane, a queue, a runtime, logs and readings. It never decides where things run.
-//!
-//! Threads and tasks: the session loop ([`Worker::run`]) owns the queue; the runtime tells its events on a thread of its own
-//! through a bounded channel; files are read and written on blocking threads. [`Worker::service`] answers what the gateway
-//! asks about execs, output, files and snapshots, and shares only the tables of sandboxes and execs with the loop.
+//! The worker runs what the control plane assigns to this node. The session loop ([`Worker::run`])
+//! owns the queue and receives runtime events; file I/O uses blocking threads. [`Worker::service`]
+//! serves the gateway and shares only the sandbox and exec tables.
 
 #![forbid(unsafe_code)]
 

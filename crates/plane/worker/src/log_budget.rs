@@ -1,5 +1,5 @@
-//! Keeps the output of tasks and commands within the node's budget. The namespace that has most loses first, within it the job or sandbox
-//! that has most, and of that the oldest: a few lines are not lost because somebody else printed gigabytes.
+//! Keeps logs within the node's budget. Deletes the oldest output of the largest job or sandbox in
+//! the largest namespace first, so one noisy job cannot evict other jobs' small logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

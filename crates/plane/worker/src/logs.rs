@@ -1,4 +1,4 @@
-//! Reading the output that the runtime keeps in segment files `stdout.<offset>` and `stderr.<offset>`.
+//! Reads output from the runtime's segment files, `stdout.<offset>` and `stderr.<offset>`.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,4 +1,4 @@
-//! Watches the output of running beams for the metric that their sweep's rule looks at, or its objective.
+//! Scans the output of running beams for their sweep's early-stopping metric or objective.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! What a node's operator offers to work, and where the node gets images and puts outputs.
+//! The resources that an operator makes available on a node, its image registries and its output
+//! bucket.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! From a report and the output that is kept, what is told of a task.
+//! Builds a task's outcome from its run report and saved output.
 
 mod beam;
 mod errors;
@@ -112,7 +112,9 @@ pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
         let told = &told[..told.floor_char_boundary(200)];
         add(
             &mut report.detail,
-            &format!("raise `resources.memory`, which here counts what a program reserves: {told}"),
+            &format!(
+                "raise `resources.memory`, which on this node limits reserved memory even if it is unused: {told}"
+            ),
         );
     }
 }
@@ -128,7 +130,7 @@ fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<Str
     };
     let beside_text = beside_text.filter(|_| report.failure().is_none());
     let beside_text = beside_text
-        .map(|line| format!("an object counts only on a line of its own, and this is not: {line}"));
+        .map(|line| format!("a JSON object must be on a line of its own, but found: {line}"));
     if let Some(why) = beside_text.or(passed_over) {
         add(&mut report.detail, &format!("{what}: {why}"));
     }
@@ -140,7 +142,8 @@ fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<St
         Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
         Last::Object(found) => {
             let bytes = found.text.len();
-            let why = format!("its result has {bytes} bytes, and at most {RESULT_MAX} are kept");
+            let why =
+                format!("its result is {bytes} bytes long, but at most {RESULT_MAX} are kept");
             add(detail, &why);
             // A beam is ranked all the same.
             metric.and_then(|_| beam::small_fields(&found.text))
@@ -149,7 +152,7 @@ fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<St
             add(
                 detail,
                 &format!(
-                    "it has no result: the last line that looks like an object is none: {why}"
+                    "it has no result: the last line that looks like a JSON object is invalid: {why}"
                 ),
             );
             None

@@ -1,4 +1,4 @@
-//! The control groups that this process is in, whose limits are those of its node.
+//! Finds this process's cgroups, whose limits determine the node's capacity.
 
 use std::fs;
 use std::path::{Path, PathBuf};

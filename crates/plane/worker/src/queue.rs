@@ -1,7 +1,6 @@
-//! What waits on this node and what may start now. Pure: the session loop feeds it and carries out what it says.
-//!
-//! The control plane grants each job a number of lanes here; at most so many of its tasks run at once, whatever waits.
-//! Waiting tasks are a buffer that hides the round trip for short tasks, so its wanted size follows the measured rate.
+//! The node's task queue, a pure state machine driven by the session loop. The control plane grants
+//! each job a number of concurrency slots. Queued tasks hide the round trip to the leader, so the
+//! target queue length follows measured throughput.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,4 +1,5 @@
-//! Secrets that a task prints become stars, as many as they have bytes: for readers while it runs, and on disk when it is over.
+//! Replaces secrets in task output with one asterisk per byte: on read while the task runs, and on
+//! disk once it finishes.
 
 use std::io;
 use std::path::Path;

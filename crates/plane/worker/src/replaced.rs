@@ -1,5 +1,6 @@
-//! What a plain task has put in the place of a volume. That is a link in its working directory, so `sed -i`, `mv` or `rm -r` and `mkdir`
-//! replace the link and not what it leads to; what is there at the task's end is copied to the volume. Files of other names stay.
+//! Unsandboxed tasks see volumes as symlinks, which commands such as `sed -i` and `mv` replace.
+//! When the task finishes, this module copies the replacement to the volume and leaves the volume's
+//! other files intact.
 
 use std::fs;
 use std::io;
@@ -34,7 +35,7 @@ fn beneath(links: &Path, work: &Path) -> io::Result<()> {
             copy(&own, &volume).map_err(|e| {
                 let volume = volume.display();
                 io::Error::other(format!(
-                    "it replaced the link to {volume}, and what it wrote in its place could not be copied there: {e}"
+                    "the task replaced the link to {volume}, and the replacement could not be copied there: {e}"
                 ))
             })?;
         }

@@ -1,4 +1,4 @@
-//! What is removed from the node's directories: scratch of tasks that are gone, files of jobs nobody holds.
+//! Removes scratch directories and job files that are no longer in use.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,7 +34,7 @@ pub(crate) fn keep_only(
         match outcome {
             Ok(()) => removed += 1,
             Err(e) => {
-                tracing::warn!(path = %entry.path().display(), error = %e, "could not remove a leftover; trying again at the next start")
+                tracing::warn!(path = %entry.path().display(), error = %e, "could not remove leftover files; trying again at the next start")
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The sandboxes and execs of this node: a table that the session loop and the node service share, kept beside on disk so
-//! that a restarted daemon knows what it holds (`sandboxes/journal`).
+//! The table of this node's sandboxes and execs, shared by the session loop and the node service.
+//! It is persisted in `sandboxes/journal` to survive daemon restarts.
 
 use std::collections::BTreeMap;
 use std::io;

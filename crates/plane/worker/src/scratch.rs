@@ -1,5 +1,5 @@
-//! Scratch directories of sandboxes: some are made ahead, and those of ended ones are kept empty and given to new ones, because
-//! making and removing directories is what a disk is slowest at.
+//! A pool of empty sandbox scratch directories, created in advance and reused because creating and
+//! removing directories is slow.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;

@@ -1,4 +1,5 @@
-//! What the gateway asks of this node: execs, output, files, snapshots, images. Shares the tables with the session loop.
+//! Serves gateway requests for execs, output, files, snapshots and images. Shares the sandbox and
+//! exec tables with the session loop.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl Service {
         let shared = self.shared.clone();
         Box::pin(async move {
             tokio::task::spawn_blocking(move || work(&shared)).await.unwrap_or_else(|e| {
-                Err(Rejection::unknown(Reason::Internal, format!("the node's worker thread failed: {e}; what became of the request is not known")))
+                Err(Rejection::unknown(Reason::Internal, format!("the node's worker thread failed: {e}; the outcome of the request is not known")))
             })
         })
     }
@@ -132,7 +133,7 @@ impl Service {
                 .map_err(|e| Rejection::new(Reason::Invalid, format!("exec id: {e}")))?;
             let added = shared.table.add_exec(sandbox, &request, now());
             let (new, receiver) = added
-                .map_err(|e| disk_error("keep the record of the exec", &e))?
+                .map_err(|e| disk_error("save the exec record", &e))?
                 .ok_or_else(|| not_found(format!("there is no sandbox {sandbox} on this node")))?;
             if !new {
                 let same = receiver.borrow().request == request;
@@ -163,14 +164,17 @@ impl Service {
             Ok(Err(_)) => Err(gone(sandbox)),
             Err(_) => Err(Rejection::retryable(
                 Reason::Internal,
-                "the exec was not started within 30 s; ask for it again by its id",
+                "the exec did not start within 30 s; retry with the same exec id",
             )),
         }
     }
 }
 
 fn gone(sandbox: SandboxId) -> NodeError {
-    Rejection::new(Reason::WrongState, format!("sandbox {sandbox} is gone"))
+    Rejection::new(
+        Reason::WrongState,
+        format!("sandbox {sandbox} is no longer running"),
+    )
 }
 
 pub(crate) fn running(
@@ -182,7 +186,7 @@ pub(crate) fn running(
         Some(_) if !shared.table.holds(sandbox) => Err(gone(sandbox)),
         Some((_, None)) => Err(Rejection::retryable(
             Reason::WrongState,
-            format!("sandbox {sandbox} is still being started"),
+            format!("sandbox {sandbox} is still starting"),
         )),
         None => Err(not_found(format!(
             "there is no sandbox {sandbox} on this node"
@@ -205,7 +209,7 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
         return bad("argv: expected 1 to 65536 arguments");
     }
     if request.argv.iter().any(|a| a.contains('\0')) || request.argv[0].is_empty() {
-        return bad("argv: the program is empty or an argument holds a NUL");
+        return bad("argv: the program is empty or an argument contains a NUL");
     }
     let name_ok = |k: &str| !k.is_empty() && !k.contains(['=', '\0']);
     if request.env.len() > 256
@@ -214,7 +218,9 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
             .iter()
             .any(|(k, v)| !name_ok(k) || v.contains('\0'))
     {
-        return bad("env: expected at most 256 names without = and NUL, with values without NUL");
+        return bad(
+            "env: expected at most 256 variables, with no = in names and no NUL in names or values",
+        );
     }
     let size: usize = request.argv.iter().map(String::len).sum::<usize>()
         + request
@@ -223,7 +229,9 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
             .map(|(k, v)| k.len() + v.len())
             .sum::<usize>();
     if size > 128 << 10 {
-        return bad("argv and env: together more than 128 KiB; write a file and run that");
+        return bad(
+            "argv and env: their total size exceeds 128 KiB; put the command in a script instead",
+        );
     }
     if request
         .cwd

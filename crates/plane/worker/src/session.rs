@@ -1,4 +1,4 @@
-//! The session loop: what the control plane asks, what the runtime tells, and what is reported back.
+//! The session loop: handles control plane messages and runtime events, and sends reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -66,7 +66,7 @@ impl std::fmt::Display for WorkerError {
                 "cannot use the worker's directory {path}: {e}; nothing was started; make it writable or choose another with --data-dir"
             ),
             Self::Damaged(e) => write!(f, "{e}"),
-            Self::Runtime(e) => write!(f, "the runtime does not start: {e}"),
+            Self::Runtime(e) => write!(f, "cannot start the runtime: {e}"),
         }
     }
 }
@@ -336,7 +336,7 @@ impl Worker {
             }
         }
         if removed > 0 {
-            tracing::info!(removed, "removed what an earlier run left over");
+            tracing::info!(removed, "removed files left by a previous run");
         }
         Ok(())
     }
@@ -353,7 +353,7 @@ impl Worker {
             match self.opening(end.resumes) {
                 Ok(greeting) => self.reports.open(greeting),
                 Err(e) => {
-                    tracing::warn!(error = %e, "no session yet: the runtime does not say what runs");
+                    tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
                     return;
                 }
             }
@@ -376,7 +376,7 @@ impl Worker {
                     n = end.from_control.recv_many(&mut orders, 64) => {
                         if n == 0 { break; }
                         if let Err(why) = self.on_orders(orders.drain(..)).await {
-                            tracing::warn!(why, "the session ends: what the control plane says cannot be");
+                            tracing::warn!(why, "closing the session: invalid message from the control plane");
                             break;
                         }
                     }
@@ -449,7 +449,7 @@ impl Worker {
         }
         if self.pressure && !was {
             tracing::warn!(
-                "this node's memory or the disk of its data is nearly full: it begins nothing new; see: prismctl node top"
+                "this node's memory or data disk is nearly full, so it is not starting new work; see prismctl node top"
             );
         }
         // From the second reading on, when the leader knows and sends no more.

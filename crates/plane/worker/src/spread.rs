@@ -1,4 +1,4 @@
-//! Where on the disk directories come to lie.
+//! Asks the file system to spread new directories across the disk, for speed.
 
 use std::fs::File;
 use std::io;
@@ -16,7 +16,7 @@ pub(crate) fn each_apart(dir: &Path) -> io::Result<()> {
     let set = ioctl_getflags(&dir).and_then(|flags| ioctl_setflags(&dir, flags | IFlags::TOPDIR));
     // It is only about speed, and most file systems have no such flag.
     if let Err(e) = set {
-        tracing::debug!(error = %e, "this file system places directories as it likes");
+        tracing::debug!(error = %e, "this file system does not support directory placement hints");
     }
     Ok(())
 }

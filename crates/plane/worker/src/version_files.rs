@@ -1,5 +1,6 @@
-//! The files by which pyenv, asdf, rustup and their kin choose a version for a project. Their shims look for them from the working
-//! directory upwards, so a plain task finds its caller's when they are linked above the tasks' directories.
+//! Links the caller's pyenv, asdf, rustup and similar version files above the task directories.
+//! Shims search upwards from the working directory, so unsandboxed tasks get the caller's tool
+//! versions.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

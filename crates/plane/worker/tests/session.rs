@@ -1,4 +1,4 @@
-//! A worker's session with a control plane and a runtime that do what a test says.
+//! Tests a worker session against a scripted control plane and runtime.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tokens, events, explanations, images, health.
+//! API calls for tokens, events, explanations, images and health.
 
 use hyper::Method;
 use prism_api::{

@@ -1,4 +1,4 @@
-//! Backups of a cluster's state.
+//! API calls for backing up and restoring the cluster state.
 
 use std::time::Duration;
 

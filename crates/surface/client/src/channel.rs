@@ -1,4 +1,4 @@
-//! Streams of bytes to ports and files in a sandbox.
+//! Byte streams to ports and files in a sandbox.
 
 use std::time::Duration;
 
@@ -48,12 +48,12 @@ impl Sandboxes<'_> {
             Endpoint::File(..) => {
                 return Err(self
                     .0
-                    .protocol("one file is read by `Files::read`".to_owned()));
+                    .protocol("use `Files::read` to read a single file".to_owned()));
             }
         };
         open(self.0, id, to)
             .await?
-            .ok_or_else(|| self.0.protocol("a channel without an id".to_owned()))
+            .ok_or_else(|| self.0.protocol("the channel has no id".to_owned()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What can go wrong between asking and being answered, and what to do about it.
+//! Client errors and their suggested fixes.
 
 use prism_api::ErrorBody;
 use prism_types::{Outcome, Reason};
@@ -15,7 +15,7 @@ pub enum ClientError {
         body: Box<ErrorBody>,
     },
     /// No connection could be made; nothing was sent.
-    #[error("no answer from {address}: {why}; nothing was sent. Is prismd running there?")]
+    #[error("cannot reach {address}: {why}; nothing was sent. Is prismd running there?")]
     Unreachable {
         /// Where.
         address: String,
@@ -24,7 +24,7 @@ pub enum ClientError {
     },
     /// The connection broke, or time ran out, after the request was sent.
     #[error(
-        "the connection to {address} was lost before the answer came ({why}); the request may have been carried out. Repeating it with the same idempotency key is safe{}",
+        "the connection to {address} was lost before the response arrived ({why}); the request may have been applied. Retrying with the same idempotency key is safe{}",
         .key.as_ref().map(|k| format!(": {k}")).unwrap_or_default()
     )]
     Lost {
@@ -37,7 +37,7 @@ pub enum ClientError {
     },
     /// Whoever answers there is not the server that is meant.
     #[error(
-        "the server at {address} is not the one that is meant: {why}; nothing was sent to it. Possible interception, or its root was changed: get its pin from an administrator, who sees it with prismctl ca status"
+        "cannot verify the identity of the server at {address}: {why}; nothing was sent to it. Either its root certificate changed or the connection is being intercepted: ask an administrator for the pin shown by prismctl ca status"
     )]
     NotTheServer {
         /// Where.
@@ -47,7 +47,7 @@ pub enum ClientError {
     },
     /// The server does not take the certificate that was shown.
     #[error(
-        "the server at {address} does not take the certificate that was shown to it ({why}); nothing was carried out. Get another with prismctl ca issue"
+        "the server at {address} rejected the client certificate ({why}); nothing was changed. Get a new one with prismctl ca issue"
     )]
     NotTheClient {
         /// Where.
@@ -57,7 +57,7 @@ pub enum ClientError {
     },
     /// The address is not one this client can use.
     #[error(
-        "{address:?} is not an address of the API: expected http://host:port or https://host:port ({why})"
+        "{address:?} is not a valid API address: expected http://host:port or https://host:port ({why})"
     )]
     Address {
         /// As given.
@@ -66,7 +66,7 @@ pub enum ClientError {
         why: String,
     },
     /// The server speaks TLS, and the client lacks what that needs.
-    #[error("the server at {address} speaks TLS: {why}")]
+    #[error("the server at {address} requires TLS: {why}")]
     Tls {
         /// As given.
         address: String,
@@ -75,7 +75,7 @@ pub enum ClientError {
     },
     /// The answer is not what the API promises.
     #[error(
-        "{address} answered something that is not the prism API ({why}); check the address of the context"
+        "the response from {address} is not from the prism API ({why}); check the address in your context"
     )]
     Protocol {
         /// Where.

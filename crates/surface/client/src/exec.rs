@@ -1,4 +1,4 @@
-//! Execs in a sandbox, and their streamed output, taken up again where it stood when a connection is lost.
+//! Runs commands in a sandbox and streams their output, resuming after a lost connection.
 
 use std::time::Duration;
 
@@ -205,7 +205,7 @@ impl ExecStream {
                         return Ok(Some(output));
                     }
                 }
-                Ok(None) => self.resume("the answer ended early".to_owned()).await?,
+                Ok(None) => self.resume("the response ended early".to_owned()).await?,
                 Err(ClientError::Lost { why, .. }) => self.resume(why).await?,
                 Err(e) => return Err(e),
             }
@@ -232,7 +232,7 @@ impl ExecStream {
                     .decode(coded)
                     .map_err(|e| {
                         self.client
-                            .protocol(format!("output that is not base 64: {e}"))
+                            .protocol(format!("output is not valid base64: {e}"))
                     })?
                     .into(),
                 (None, None) => Bytes::new(),

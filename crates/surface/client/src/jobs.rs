@@ -1,4 +1,4 @@
-//! Jobs.
+//! API calls for jobs.
 
 use std::time::{Duration, Instant};
 

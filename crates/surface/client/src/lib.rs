@@ -1,7 +1,6 @@
-//! The typed HTTP client: one method per route of `prism-api`, streams as `next().await`, every change with an idempotency
-//! key, safe repetition when a connection is lost.
-//!
-//! It prints nothing and reads no configuration. The CLI and other programs call it.
+//! The typed HTTP client, with one method per `prism-api` route and streams read by `next().await`.
+//! Changes carry an idempotency key, so retrying after a lost connection is safe. The client prints
+//! nothing and reads no configuration.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Lists: their filters and pages.
+//! Filters and paging for list calls.
 
 use prism_api::Page;
 

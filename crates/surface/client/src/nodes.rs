@@ -1,4 +1,4 @@
-//! The cluster and its nodes.
+//! API calls for the cluster and its nodes.
 
 use prism_api::{
     ClusterInfo, ClusterResources, DrainBody, MemberView, NodeHealth, NodeResources, NodeView, Page,

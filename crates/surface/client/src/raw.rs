@@ -1,4 +1,4 @@
-//! Any route of the table by its operation, answered as the JSON that the server sent: for callers that print it as it is.
+//! Calls any route by operation and returns the server's JSON, for callers that print it unchanged.
 
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl Client {
             true => "null".into(),
             false => String::from_utf8_lossy(&bytes),
         };
-        read(&text).map_err(|e| self.protocol(format!("its answer cannot be read: {e}")))
+        read(&text).map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sandboxes and their files.
+//! API calls for sandboxes and their files.
 
 use std::time::Duration;
 
@@ -45,10 +45,8 @@ impl<'a> Sandboxes<'a> {
     /// # Errors
     /// As the server says, or when it cannot be reached.
     pub async fn create(&self, body: &SandboxCreate, wait: bool) -> Result<SandboxView> {
-        let mut body = serde_json::to_value(body).map_err(|e| {
-            self.0
-                .protocol(format!("the request cannot be written: {e}"))
-        })?;
+        let mut body = serde_json::to_value(body)
+            .map_err(|e| self.0.protocol(format!("cannot encode the request: {e}")))?;
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }

@@ -1,4 +1,4 @@
-//! Answers that come piece by piece: bytes, JSON lines, server-sent events.
+//! Streaming responses: bytes, JSON lines and server-sent events.
 
 use std::marker::PhantomData;
 
@@ -110,7 +110,7 @@ impl Cutter {
                 return Ok((!rest.is_empty()).then_some(rest));
             }
             if self.buffer.len() > LINE_MAX {
-                return Err(self.bytes.client.protocol("a line without end".to_owned()));
+                return Err(self.bytes.client.protocol("a line is too long".to_owned()));
             }
             match self.bytes.next().await? {
                 Some(data) => self.buffer.extend_from_slice(&data),
@@ -161,7 +161,7 @@ impl<T: DeserializeOwned> Lines<T> {
             self.cutter
                 .bytes
                 .client
-                .protocol(format!("a line of its answer: {e}"))
+                .protocol(format!("cannot parse a response line: {e}"))
         })
     }
 }
@@ -192,9 +192,12 @@ impl EventStream {
             let line = String::from_utf8_lossy(&line);
             let line = line.trim_end_matches('\r');
             if line.is_empty() && !data.is_empty() {
-                return serde_json::from_str(&data)
-                    .map(Some)
-                    .map_err(|e| self.cutter.bytes.client.protocol(format!("an event: {e}")));
+                return serde_json::from_str(&data).map(Some).map_err(|e| {
+                    self.cutter
+                        .bytes
+                        .client
+                        .protocol(format!("cannot parse an event: {e}"))
+                });
             }
             if line.is_empty() {
                 self.place = id.or(self.place);

@@ -1,4 +1,4 @@
-//! Sweeps.
+//! API calls for sweeps.
 
 use bytes::Bytes;
 use prism_api::{BeamView, Page, SweepSummary, SweepView};

@@ -1,4 +1,5 @@
-//! Connections: plain ones as on loopback, and TLS to a server whose key is known. Nothing is sent to another.
+//! Opens plain and TLS connections. Over TLS, nothing is sent until the server's identity is
+//! verified.
 
 use std::fmt;
 use std::future::Future;
@@ -67,7 +68,7 @@ pub fn pin(text: &str) -> Result<[u8; 32], String> {
         _ => None,
     };
     bytes.and_then(|b| b.try_into().ok()).ok_or_else(|| {
-        "a pin is the SHA-256 of a key: 64 hexadecimal digits, as `prismctl ca status` shows it"
+        "a pin must be the SHA-256 of a key: 64 hexadecimal digits, as shown by `prismctl ca status`"
             .to_owned()
     })
 }
@@ -82,7 +83,7 @@ impl Security {
             }
             (None, None) => {
                 return Err(
-                    "it is not known how a server there proves who it is: give its pin (--pin) or its authority (--ca)"
+                    "to verify the server, specify its pin (--pin) or its certificate authority (--ca)"
                         .to_owned(),
                 );
             }
@@ -131,7 +132,7 @@ impl Connector {
 /// A token was to go to another machine without TLS.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "every server does off loopback, and no token is sent there in clear text: write https://. For a proxy in a network that you trust: PRISM_CLEAR_TEXT=1"
+    "tokens are not sent in clear text to non-loopback addresses, so use https://. For a proxy on a trusted network, set PRISM_CLEAR_TEXT=1"
 )]
 pub(crate) struct ClearText;
 
@@ -225,7 +226,7 @@ async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::
     let name = ServerName::try_from(host).map_err(io::Error::other)?;
     let shaken = TlsConnector::from(Arc::new(config)).connect(name, stream);
     let shaken = tokio::time::timeout(crate::transport::CONNECT_MAX, shaken);
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long");
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
     let stream = shaken.await.map_err(late)??;
     Ok(Wire(TokioIo::new(Box::new(stream))))
 }

@@ -1,4 +1,4 @@
-//! The connections to one server, and answers that are read whole.
+//! The connection pool for one server, and buffered responses.
 
 mod attempt;
 mod call;
@@ -86,10 +86,10 @@ impl Client {
                 })?;
                 Some(Arc::new((config, security.clone())))
             }
-            _ => return Err(wrong("it begins with neither http:// nor https://")),
+            _ => return Err(wrong("the scheme is missing or unsupported")),
         };
         if uri.authority().is_none() || uri.path().len() > 1 {
-            return Err(wrong("it has no host, or a path"));
+            return Err(wrong("it must have a host and no path"));
         }
         let stays_here = tls.is_none() && token.is_some() && !security.allows_clear_text;
         let ip = uri
@@ -100,8 +100,9 @@ impl Client {
         }
         let authorization = token
             .map(|token| {
-                let mut value = HeaderValue::try_from(format!("Bearer {token}"))
-                    .map_err(|_| wrong("the token has characters that cannot be sent"))?;
+                let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
+                    wrong("the token contains characters that are invalid in an HTTP header")
+                })?;
                 value.set_sensitive(true);
                 Ok(value)
             })
@@ -171,7 +172,7 @@ impl Client {
     pub(crate) async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
         let bytes = self.bytes(call).await?;
         serde_json::from_slice(&bytes)
-            .map_err(|e| self.protocol(format!("its answer cannot be read: {e}")))
+            .map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
     }
 
     /// Sends a call whose answer has no body.
@@ -188,7 +189,7 @@ impl Client {
         match tokio::time::timeout(patience, body).await {
             Ok(Ok(body)) => Ok(body.to_bytes()),
             Ok(Err(e)) => Err(self.lost(key, e.to_string())),
-            Err(_) => Err(self.lost(key, "time ran out".to_owned())),
+            Err(_) => Err(self.lost(key, "timed out".to_owned())),
         }
     }
 

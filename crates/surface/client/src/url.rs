@@ -1,4 +1,5 @@
-//! Paths and queries of requests: everything that is not plain is percent-encoded, so no id or name can become part of a path.
+//! Builds request paths and queries. Special characters are percent-encoded so that an id or name
+//! cannot alter the path.
 
 /// Appends `text` with everything but unreserved characters encoded.
 fn encode(out: &mut String, text: &str) {

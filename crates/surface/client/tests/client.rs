@@ -1,4 +1,4 @@
-//! The client against a real gateway: typed calls, streams, and what it does when connections are lost.
+//! Tests the client against a real gateway: typed calls, streams and lost connections.
 
 use crate::harness;
 use crate::lossy;
@@ -288,7 +288,7 @@ async fn after_a_try_without_an_answer_no_later_one_says_that_nothing_was_done()
     let error = remove(vec![None, Some(NO)]).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
     let text = error.to_string();
-    assert!(text.contains("nobody leads; but an earlier try"), "{text}");
+    assert!(text.contains("nobody leads; an earlier attempt"), "{text}");
     // The server goes away after the first: "nothing was sent" is true of the last try only.
     let error = remove(vec![None]).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");

@@ -1,4 +1,4 @@
-//! What headers say of a body: compression and character sets are undone, forms and pieces are refused.
+//! Decodes a request body's compression and charset. Rejects multipart forms and partial uploads.
 
 use std::io::{self, Read};
 
@@ -34,7 +34,7 @@ fn unsupported(why: String) -> Refusal {
 pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> Answered<()> {
     match route.changes() && headers.contains_key(CONTENT_RANGE) {
         true => Err(Refusal::invalid(
-            "a body with Content-Range is a piece, and would replace the whole; nothing was changed: send all at once, or a larger file through a channel, as prismctl sandbox cp does",
+            "partial uploads with Content-Range are not supported; nothing was changed: send the whole body, or stream a large file through a channel, as prismctl sandbox cp does",
         )),
         false => Ok(()),
     }
@@ -47,7 +47,7 @@ impl Wrapping {
         };
         let media = headers.get(CONTENT_TYPE).map(lower).unwrap_or_default();
         if media.starts_with("multipart/") {
-            return Err(unsupported("the body is a multipart form: send the file or the JSON itself, as with curl --data-binary @FILE, or data= in requests".to_owned()));
+            return Err(unsupported("multipart forms are not supported: send the file or JSON as the raw body (curl --data-binary @FILE, or data= in Python requests)".to_owned()));
         }
         let said: Vec<String> = headers
             .get_all(CONTENT_ENCODING)
@@ -66,7 +66,7 @@ impl Wrapping {
             ["deflate"] => Some(Coding::Deflate),
             _ => {
                 return Err(unsupported(format!(
-                    "Content-Encoding {:.40} is not undone here: send gzip, deflate, or the body as it is",
+                    "Content-Encoding {:.40} is not supported: use gzip, deflate or no compression",
                     codings.join(", ")
                 )));
             }
@@ -91,7 +91,7 @@ impl Wrapping {
             let inflated = inflated.map_err(io::Error::other).flatten();
             body = inflated.map_err(|why| {
                 Refusal::invalid(format!(
-                    "the body is not what its Content-Encoding says: {why}; nothing was changed"
+                    "the body does not match its Content-Encoding: {why}; nothing was changed"
                 ))
             })?;
             if body.len() > most {
@@ -133,7 +133,10 @@ impl Wrapping {
             let text = encoding.decode_without_bom_handling_and_without_replacement(&body);
             body = text
                 .ok_or_else(|| {
-                    Refusal::invalid(format!("the body is not {}: send UTF-8", encoding.name()))
+                    Refusal::invalid(format!(
+                        "the body is not valid {}: send UTF-8",
+                        encoding.name()
+                    ))
                 })?
                 .into_owned()
                 .into();
@@ -146,7 +149,7 @@ impl Wrapping {
         match self.media.as_ref().filter(is_other) {
             Some(media) if !matches!(body.trim_ascii(), [] | [b'{', ..] | b"null") => {
                 Err(unsupported(format!(
-                    "the body is {:.60}: send a JSON object, as with json= in requests",
+                    "Content-Type {:.60} is not supported: send a JSON object (json= in Python requests)",
                     media.essence_str()
                 )))
             }

@@ -1,5 +1,5 @@
-//! The rest of a refused body is read and thrown away. Many clients look at the answer only when they have sent all, and would report a
-//! broken pipe in place of its status.
+//! Discards the rest of a rejected request body. Many clients read the response only after sending
+//! everything, and would otherwise report a broken pipe instead of the status.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -1,5 +1,5 @@
-//! Reads the body of a request. Only silence ends it early. One that comes slowly, or without a length, waits on disk until it is whole, so it
-//! keeps nobody from the memory.
+//! Reads request bodies with an idle timeout. Slow bodies and those of unknown length are spooled
+//! to disk so that they do not tie up the memory budget.
 
 mod decode;
 mod drain;
@@ -98,7 +98,7 @@ impl Upload<'_> {
             Refusal::new(
                 Reason::Pressure,
                 format!(
-                    "the server's disk does not take the request body: {why}; nothing was changed"
+                    "cannot buffer the request body on the server's disk: {why}; nothing was changed"
                 ),
             )
             .retryable()
@@ -126,7 +126,7 @@ impl Upload<'_> {
         let limit = self.app.config.body_timeout;
         let frame = timeout(limit, self.body.frame()).await.map_err(|_| {
             let why = format!(
-                "nothing of the request body came for {} s; nothing was changed, send it again",
+                "the request body timed out after {} s without data; nothing was changed, send it again",
                 limit.as_secs()
             );
             Refusal::new(Reason::Timeout, why).retryable()
@@ -147,7 +147,7 @@ fn too_large(route: &Route) -> Refusal {
     Refusal::new(
         Reason::Overloaded,
         format!(
-            "the request body is larger than {} MiB, the most that {} {} takes; nothing was changed",
+            "the request body is larger than {} MiB, the limit for {} {}; nothing was changed",
             max >> 20,
             route.method,
             route.path

@@ -1,4 +1,4 @@
-//! Events as they happen.
+//! Streams new events to a client.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
         kind: "events.removed".to_owned(),
         subject: "cluster".to_owned(),
         message: format!(
-            "events up to number {last} are not all there any more; read the state of what you wait for anew"
+            "some events up to number {last} are no longer available; fetch the current state of the resources you are watching"
         ),
         reason: Some(Reason::Expired),
         namespace: None,

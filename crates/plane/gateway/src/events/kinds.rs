@@ -1,4 +1,4 @@
-//! A filter by kind that no event could match is refused.
+//! Validates event kind filters and rejects those that can never match.
 
 use prism_api::ROUTES;
 use prism_types::{EVENT_KINDS, nearest};
@@ -32,12 +32,12 @@ pub(crate) fn check_kind(said: &str) -> Answered<String> {
         .collect();
     let others = if others.is_empty() {
         near.map_or(
-            "; there are job, task, sandbox, node, audit and others",
+            "; valid kinds include job, task, sandbox, node and audit",
             |_| "",
         )
         .to_owned()
     } else {
-        format!("; there are {}", others.join(", "))
+        format!("; valid kinds are {}", others.join(", "))
     };
     let shown: String = said.chars().take(60).collect();
     Err(

@@ -1,4 +1,4 @@
-//! `/events`: pages of what happened, or server-sent events that go on.
+//! Handlers for `/events`: paged history or a stream of server-sent events.
 
 mod follow;
 mod kinds;
@@ -128,7 +128,7 @@ impl Wanted {
         if audit && !wanted.admin {
             return Err(Refusal::new(
                 Reason::Forbidden,
-                "audit events are for administrators; this token is not one's",
+                "reading audit events requires an administrator's token",
             ));
         }
         Ok(wanted)
@@ -198,7 +198,7 @@ async fn has_happened(app: &App, number: u64) -> Answered<()> {
     let restored = next - next % State::RESTORE_STEP;
     let refusal = if number >= next.max(1) {
         Refusal::invalid(format!(
-            "there is no event {number} yet: it is of another cluster, or a time, which created_after takes"
+            "there is no event {number} in this cluster yet; to filter by time, use created_after"
         ))
     } else if number > 0
         && number + 1 < restored
@@ -210,7 +210,7 @@ async fn has_happened(app: &App, number: u64) -> Answered<()> {
             .is_none()
     {
         let why = format!(
-            "this cluster was restored from a backup, and has no event {number}: read the state of what you wait for anew, and go on from {}",
+            "this cluster was restored from a backup and has no event {number}: fetch the current state of the resources you are watching, then resume from {}",
             restored - 1
         );
         Refusal::new(Reason::Expired, why).detail("since", restored - 1)
@@ -290,10 +290,8 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     let after = |number: u64| number.saturating_add(1);
     if follows(ask) {
         if is_backwards {
-            return Err(
-                Refusal::invalid("events that are followed come oldest first")
-                    .detail("field", "order"),
-            );
+            return Err(Refusal::invalid("events can only be followed oldest first")
+                .detail("field", "order"));
         }
         // Without a place to start from, only what happens from now on.
         let begin = ask.query.number("created_after").map_or(end, |_| 0);

@@ -1,4 +1,5 @@
-//! What a name in `subject` means. Things of several sorts can have it, and jobs and sandboxes one after another.
+//! Resolves a name in the `subject` filter. Resources of different types can share a name, and job
+//! and sandbox names can be reused.
 
 use prism_state::{EventRecord, Sight, State, Subject, decode_event, event_key};
 use prism_types::{Id, Reason, Rejection, nearest};
@@ -149,7 +150,7 @@ impl Lookup<'_> {
         let why = match all.as_slice() {
             [] => return Err(self.unknown(name)),
             [((true, _), noun, families, _), ..] if !any_fits => format!(
-                "{name:?} is a {noun}, so nothing can match: its events are of the kinds {}",
+                "{name:?} is a {noun}, so nothing can match: its event kinds are {}",
                 families.join(", ")
             ),
             [
@@ -157,7 +158,9 @@ impl Lookup<'_> {
                 ((false, Rank::Now), other, ..),
                 ..,
             ] => {
-                format!("{name:?} is a {one} and a {other}: ask for the kinds of one, or by its id")
+                format!(
+                    "{name:?} is both a {one} and a {other}: filter by event kind, or use an id"
+                )
             }
             [(.., id), ..] => return Ok(id.clone()?),
         };

@@ -1,4 +1,4 @@
-//! Ends the wait for a leader that has gone silent and was replaced.
+//! Stops waiting for an unresponsive leader once it has been replaced.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use prism_control::Seats;
 
 /// How long a leader that was replaced may be silent.
 const LAST_WORDS: Duration = Duration::from_secs(2);
-pub(super) const REPLACED: &str = "another server leads now";
+pub(super) const REPLACED: &str = "the leader has changed";
 
 /// Comes back when the leader has been replaced, and had time to say its last: one that hangs closes no connection.
 pub(super) async fn given_up(seats: &Seats, leader: &str) {

@@ -1,4 +1,4 @@
-//! Which node has the output of an attempt.
+//! Finds the node that holds an attempt's output.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ pub(super) fn output_of(task: TaskRef) -> String {
 
 pub(super) fn not_connected(task: TaskRef, is: &str, name: &str) -> Refusal {
     let why = format!(
-        "{} {is} on node {name}, which is not connected; try again when it is back: prismctl node info {name}",
+        "{} {is} on node {name}, which is not connected; try again when it reconnects: prismctl node info {name}",
         output_of(task)
     );
     Refusal::new(Reason::Lost, why)

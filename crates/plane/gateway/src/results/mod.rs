@@ -1,4 +1,5 @@
-//! `GET /jobs/{id}/results`: one line for each task that is over, read block by block, never more than one block in memory.
+//! Handler for `GET /jobs/{id}/results`: streams one line per finished task, with at most one block
+//! in memory.
 
 mod position;
 mod told;
@@ -41,7 +42,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         &[LINES, JSON, EVENTS]
     });
     if follow && kind == JSON {
-        return Err(Refusal::invalid("one array cannot be followed: ask for format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
+        return Err(Refusal::invalid("follow does not work with a JSON array: use format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
     }
     let resumed = ask
         .last_event_id()
@@ -56,7 +57,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
     let (now, spec, job) = look(app, id).await?;
     match resumed {
         Some(at) if at.restored != now.restored || at.until > now.until => {
-            return Err(sse::expired("the cluster was restored since"));
+            return Err(sse::expired("the cluster has been restored from a backup"));
         }
         // This alone keeps an EventSource from asking again.
         Some(at) if at.next == Position::END && at.finished == now.finished && now.finished > 0 => {
@@ -155,7 +156,7 @@ impl Reader {
             };
             tokio::select! {
                 () = sink.gone() => return Ok(()),
-                () = self.app.stop.cancelled() => return Err(Refusal::new(prism_types::Reason::NotLeader, "the server stops").into()),
+                () = self.app.stop.cancelled() => return Err(Refusal::new(prism_types::Reason::NotLeader, "the server is shutting down").into()),
                 () = next => {}
             }
             changed.mark_unchanged();

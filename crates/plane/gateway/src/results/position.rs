@@ -1,5 +1,6 @@
-//! Where a follower of results stands, as the id of an event. Results are told in passes: each takes, by index, what the store has recorded between
-//! two revisions. So a few numbers say what was told of millions, to any later leader.
+//! The resume position of a result stream, encoded as an event id. Each pass sends, in index order,
+//! the results recorded between two store revisions, so a few numbers are enough for any later
+//! leader to resume.
 
 use std::fmt;
 

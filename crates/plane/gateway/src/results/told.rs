@@ -1,4 +1,4 @@
-//! What one answer has told so far.
+//! Tracks which results a response has already sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! `POST /sweeps/{id}/extend`. The next spec is worked out here, since listing points may take longer than the leader can wait.
+//! Handler for `POST /sweeps/{id}/extend`. The new spec is computed here because enumerating points
+//! could block the leader loop for too long.
 
 use std::sync::Arc;
 
@@ -121,7 +122,7 @@ fn revised(
 /// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
 fn refused(old: &JobSpec, why: &str, has_best: bool) -> Refusal {
     let hint = match has_best && ["command", "env"].iter().any(|part| why.ends_with(part)) {
-        true => ", or the best that it takes from an earlier sweep is another by now",
+        true => ", or the best beam of an earlier sweep that it refers to has changed",
         false => "",
     };
     Refusal::new(

@@ -1,4 +1,5 @@
-//! `/sweeps`: a sweep with its beams, made of its job, its tasks and their recorded results.
+//! Handlers for `/sweeps`. A sweep and its beams (trials) are assembled from the underlying job,
+//! tasks and results.
 
 mod extend;
 mod whole;
@@ -166,7 +167,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 }
 
 fn gone(id: JobId) -> Refusal {
-    Refusal::not_found(format!("sweep {id} is gone"))
+    Refusal::not_found(format!("sweep {id} no longer exists"))
 }
 
 /// A sweep with all its beams; also the answer about one that was just submitted or changed.

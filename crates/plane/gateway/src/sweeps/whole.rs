@@ -1,5 +1,5 @@
-//! A sweep with all its beams, written while it is sent: there may be a million, and a result has up to 64 KiB. Points and results are sent as
-//! the text that they are, so that no number is changed.
+//! Streams a sweep with all its beams, since there can be a million results of up to 64 KiB each.
+//! Points and results are sent verbatim to preserve numbers exactly.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The leader reads the event log for each webhook, and stores how far it is after each attempt. So a message arrives at least once, and one
-//! that its receiver cannot take holds up no other.
+//! Delivers webhooks from the event log, saving progress after each attempt. Delivery is at least
+//! once, and a failing message does not block the others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ async fn serve(app: Arc<App>, id: Id) {
                 sleep(LOOK_EVERY).await;
             }
             Err(why) => {
-                tracing::warn!(webhook = %hook.name, why = why.rejection.message, "a webhook cannot go on for now");
+                tracing::warn!(webhook = %hook.name, why = why.rejection.message, "webhook delivery is stalled; retrying");
                 sleep(50 * LOOK_EVERY).await;
             }
         }

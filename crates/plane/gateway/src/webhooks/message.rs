@@ -1,4 +1,5 @@
-//! One message, signed as Standard Webhooks says, so that its libraries verify it.
+//! Signs and sends one message in the Standard Webhooks format, so existing libraries can verify
+//! it.
 
 use aws_lc_rs::hmac;
 use base64::Engine;
@@ -90,8 +91,8 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
     } = posted.await.map_err(|e| e.to_string())??;
     let why = match status {
         200..300 => return Ok(()),
-        300..400 => format!("it answers {status}, and redirects are not followed"),
-        _ => format!("it answers {status}"),
+        300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
+        _ => format!("the endpoint returned {status}"),
     };
     let pause =
         retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));

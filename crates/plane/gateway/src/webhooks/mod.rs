@@ -1,4 +1,4 @@
-//! `/webhooks`: URLs that are told of a namespace's events.
+//! Handlers for `/webhooks`: URLs that receive a namespace's events.
 
 mod delivery;
 mod message;
@@ -122,7 +122,7 @@ fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
     if kinds == ["sweep"] {
         return Err(wrong(
             "events",
-            "sweeps end as jobs: name job or job.completed, or a kind such as sweep.extended",
+            "sweeps report completion as job events: use job, job.completed, or a specific kind such as sweep.extended",
         ));
     }
     match !kinds.is_empty()
@@ -134,7 +134,7 @@ fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
         false => Err(wrong(
             "events",
             format!(
-                "expected some of those that happen in a namespace: {}",
+                "expected one or more namespaced event kinds: {}",
                 FAMILIES.join(", ")
             ),
         )),
@@ -152,20 +152,20 @@ async fn admit(app: &App, ask: &Ask, url: &str) -> Answered<bool> {
     let caller = caller.ok_or_else(|| {
         Refusal::new(
             Reason::Forbidden,
-            "a webhook tells of events and jobs, which this token may not read",
+            "webhooks send event and job data, which this token may not read",
         )
     })?;
     if !url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
         return Err(wrong(
             "url",
-            "expected one that begins with https:// or http://",
+            "expected a URL that starts with https:// or http://",
         ));
     }
     let allow_private = caller.role >= Role::Operator && caller.scope.is_everywhere()
         || app.control.read(|s| ask.may_run_plain(s)).await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
-            "url: {why}; that takes an operator's token for all namespaces, or one made with --allow-plain"
+            "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow-plain"
         );
         return Err(Refusal::new(Reason::Forbidden, why).detail("field", "url"));
     }
@@ -175,7 +175,7 @@ async fn admit(app: &App, ask: &Ask, url: &str) -> Answered<bool> {
 pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     if ask.body.len() > BODY_MAX {
         return Err(Refusal::invalid(format!(
-            "a webhook has at most {BODY_MAX} bytes"
+            "a webhook definition must be at most {BODY_MAX} bytes"
         )));
     }
     let ((namespace, name), body) = (
@@ -188,7 +188,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     {
         return Err(wrong(
             "namespace",
-            "say it in the query, as ?namespace=NAME",
+            "pass it in the query string, as ?namespace=NAME",
         ));
     }
     // One that no work can have would hide all.
@@ -200,7 +200,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         (Some(secret), _) => message::key_of(secret).ok_or_else(|| {
             wrong(
                 "secret",
-                "expected whsec_ and 24 to 64 bytes in base 64; one is made if it is left out",
+                "expected whsec_ followed by 24 to 64 bytes in base64; omit it to generate a secret",
             )
         })?,
         (None, Ok(old)) => app
@@ -261,7 +261,7 @@ pub(crate) async fn test(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         at: app.control.now(),
         kind: "webhook.test".to_owned(),
         subject: hook.name.to_string(),
-        message: "a test".to_owned(),
+        message: "test event".to_owned(),
         reason: None,
         namespace: Some(hook.namespace.clone()),
         audit: None,

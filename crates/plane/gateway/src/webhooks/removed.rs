@@ -1,4 +1,5 @@
-//! Jobs that were removed by hand. A program that waits for its job and removes it is quicker than the message of its end.
+//! Remembers manually removed jobs, because a client can remove a finished job before its webhook
+//! is delivered.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

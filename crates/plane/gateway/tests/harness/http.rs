@@ -1,4 +1,4 @@
-//! HTTP by hand.
+//! A minimal HTTP client over raw sockets.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A real control plane on the store in memory, a node that is played, and plain sockets to speak HTTP with: what a test
-//! sends is exactly what goes out.
+//! Test harness: a real control plane with an in-memory store and a fake node. Requests use raw
+//! sockets so that tests control the exact bytes.
 
 #![allow(dead_code, reason = "each test file uses its own part")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]

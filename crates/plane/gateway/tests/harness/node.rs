@@ -1,4 +1,5 @@
-//! A node that is played: tasks end at once, execs say what their arguments tell them to, files are in a map.
+//! A fake node: tasks finish immediately, exec arguments script the output, and files live in a
+//! map.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! What the output of a beam says of its sweep's metrics, and why it does not.
+//! Extracts sweep metrics from a beam's output and explains why any are missing.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -73,7 +73,7 @@ pub(super) fn never_compared(
     match lines.get() {
         // The sweep itself misses its objective.
         0 => wanted.rule.as_ref().map(|rule| lacks(rule, last)),
-        lines => is_all.then(|| format!("it ended at its line {lines} with {metric}, and the first rung is at line {first} (`first` counts such lines, not epochs)")),
+        lines => is_all.then(|| format!("it finished after {lines} lines with {metric}, but the first rung is at line {first} (`first` counts these lines, not epochs)")),
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) fn value_lost(
     }
     logs::first_kept(dir, Stream::Stdout).filter(|from| *from > 0)?;
     Some(format!(
-        "its {metric} may be missing for that: print it last, or the rest to standard error"
+        "its {metric} may be missing because early output was dropped: print it last, or send other output to standard error"
     ))
 }
 
@@ -117,7 +117,7 @@ pub(super) fn passed_over(
         prism_spec::last_beside_text(output, metric).filter(|(_, value)| differs(value))
     {
         return Some(format!(
-            "its last {metric} may be missing: an object counts only on a line of its own, and this is not: {line}"
+            "its last {metric} may be missing: a JSON object must be on a line of its own, but found: {line}"
         ));
     }
     let number = serde_json::from_str(result)
@@ -126,7 +126,7 @@ pub(super) fn passed_over(
     if let Some(line) = number.and_then(|number| prism_spec::last_in_words(output, metric, number))
     {
         return Some(format!(
-            "a later line has another {metric}, and does not count, as it is no JSON object: {line}"
+            "a later line has a different {metric}, which does not count because the line is not a JSON object: {line}"
         ));
     }
     // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.

@@ -1,4 +1,4 @@
-//! What standard error says of a task that has not failed by itself.
+//! Derives notes from the standard error of a task that succeeded or was stopped on request.
 
 use prism_spec::Last;
 use prism_types::{ERROR_PASSED, ExitStatus, RunReport, StopCause, passed_error, telling_words};
@@ -24,7 +24,7 @@ pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> O
         (StopCause::None, ExitStatus::Code(0)) => {
             let words = last_words();
             if report.stdout_bytes == 0 && has_result(&words) {
-                return Some("it has no result: its object went to standard error, and only standard output counts".to_owned());
+                return Some("it has no result: it printed its JSON object to standard error, but results are read only from standard output".to_owned());
             }
             let error: String = passed_error(&words)?.chars().take(200).collect();
             Some(format!("{ERROR_PASSED}{error}"))

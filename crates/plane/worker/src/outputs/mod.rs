@@ -1,5 +1,6 @@
-//! The files that tasks leave. `kept/JOB` has `rule.json`, a manifest for each attempt, and in `files` a link to each content. A bucket has
-//! the last two beneath `JOB`; `unsent` names the manifests that it lacks. Blocking.
+//! Stores task output files (blocking). `kept/JOB` holds `rule.json`, a manifest per attempt and
+//! content links in `files`. Manifests and content are uploaded to the bucket under `JOB`; `unsent`
+//! lists pending uploads.
 
 mod walk;
 
@@ -72,13 +73,16 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         Some(_) => return,
     }
     let manifest = collect(shared, task, scratch, &rule).unwrap_or_else(|e| Manifest {
-        refused: vec![format!("they could not be kept: {e}")],
+        refused: vec![format!("the files could not be kept: {e}")],
         ..Manifest::default()
     });
     if !manifest.missing.is_empty() && report.failure().is_none() {
         add(
             &mut report.detail,
-            &format!("{OF_OUTPUTS}it wrote no {}", manifest.missing.join(", ")),
+            &format!(
+                "{OF_OUTPUTS}the task did not write {}",
+                manifest.missing.join(", ")
+            ),
         );
     }
     if !manifest.refused.is_empty() {
@@ -94,7 +98,7 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         add(
             &mut report.detail,
             &format!(
-                "{OF_OUTPUTS}they were not in the bucket when it ended, and its node keeps trying: {e}"
+                "{OF_OUTPUTS}the upload to the bucket failed when the task finished; its node keeps retrying: {e}"
             ),
         );
     }
@@ -184,7 +188,7 @@ pub(crate) fn send_unsent(config: &Config) {
         if let Some((Ok(job), name)) = mark.split_once('.').map(|(job, name)| (job.parse(), name))
             && let Err(e) = send(config, job, name)
         {
-            return tracing::warn!(error = %e, "the bucket does not take outputs; trying again in a minute");
+            return tracing::warn!(error = %e, "could not upload outputs to the bucket; trying again in a minute");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Finds the outputs in what a task has written. Nothing of it runs any more, and no link in there is followed by the kernel: it would be
-//! followed on the host.
+//! Finds output files after all of a task's processes have exited. The kernel must never follow a
+//! symlink here, because it would resolve on the host.
 
 use std::fs;
 use std::io;
@@ -54,7 +54,7 @@ fn note_link(manifest: &mut Manifest, path: &Path, to: &Path) {
         .and_then(|rest| rest.components().try_fold(0, step));
     if depth.is_none() {
         manifest.refused.push(format!(
-            "{path:?} is a link to {to:?}, out of the task's directory: copy it there"
+            "{path:?} is a link to {to:?}, outside the task's directory: copy the file instead"
         ));
     } else if manifest
         .missing
@@ -73,7 +73,7 @@ fn note_link(manifest: &mut Manifest, path: &Path, to: &Path) {
 fn moved(folder: &Path, path: &Path) -> Option<String> {
     rustix::fs::lgetxattr(folder, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
     Some(format!(
-        "{path:?} (what was in it when it was moved there is not kept: copy it)"
+        "{path:?} (the original contents of a moved directory are not saved: copy it instead)"
     ))
 }
 
@@ -153,14 +153,14 @@ pub(super) fn collect(
                         found.push((text.to_owned(), real, meta))
                     }
                     _ => manifest.refused.push(format!(
-                        "{path:?} is too large, or its name too long or not UTF-8"
+                        "{path:?} is too large, or its name is too long or not UTF-8"
                     )),
                 }
             }
             listed += by.first().map_or(0, |_| ENTRY + path.as_os_str().len());
             if listed > LIST_MAX || bytes > bytes_max {
                 return Err(io::Error::other(
-                    "they are more than its `disk`, or than about 40,000 files: pack many into an archive",
+                    "they exceed the task's `disk` or the limit of about 40,000 files; pack large numbers of files into an archive",
                 ));
             }
         }

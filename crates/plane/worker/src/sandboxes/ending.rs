@@ -1,4 +1,5 @@
-//! A sandbox keeps its files however it ends, until the control plane says that they are to go.
+//! Tracks sandboxes as they stop. However a sandbox stops, its files remain until the control plane
+//! requests their removal.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -41,7 +42,7 @@ impl Held {
                 exec.send_modify(|record| {
                     record.report = Some(RunReport {
                         cause: StopCause::Lost,
-                        ..RunReport::not_started(record.asked, "its machine was restarted")
+                        ..RunReport::not_started(record.asked, "its node was restarted")
                     });
                     sandbox.output.add(record);
                 });
@@ -59,7 +60,7 @@ impl Table {
             let file = held.journal.file();
             tokio::task::spawn_blocking(move || {
                 if let Err(e) = file.and_then(|file| file.sync_data()) {
-                    tracing::warn!(error = %e, "the records of new sandboxes may not be on disk");
+                    tracing::warn!(error = %e, "could not sync the records of new sandboxes to disk");
                 }
             });
         }

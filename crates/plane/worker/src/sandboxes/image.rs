@@ -1,4 +1,5 @@
-//! A sandbox's files are changes to one image, so its node knows that by `name@digest`: the name may be given to another.
+//! Pins a sandbox's image as `name@digest`. The sandbox's files are changes on top of that exact
+//! image, and the name may be reassigned.
 
 use prism_runtime::RuntimeError;
 use prism_spec::{ImageRef, SandboxSpec};

@@ -1,4 +1,4 @@
-//! What a sandbox keeps of commands that are over does not grow with their number.
+//! Limits the output that a sandbox retains from finished commands.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

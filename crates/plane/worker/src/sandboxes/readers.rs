@@ -1,4 +1,5 @@
-//! Who reads the files of a sandbox from outside, as a snapshot does. They are removed only afterwards, or it would have a part of them.
+//! Tracks external readers of a sandbox's files, such as snapshots. Removal waits for them so that
+//! they never see a partial tree.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 

@@ -1,5 +1,5 @@
-//! Sandboxes that the cluster does not know. Its servers may have been put back to an earlier state, and then their files are somebody's
-//! only copy: they are kept for a week. Each has a link in `unknown`, which leads a person to its files and whose age counts.
+//! Keeps the files of sandboxes unknown to the cluster for a week, since they may be the only copy
+//! after a restore. A symlink in `unknown` points to each one, and its age determines expiry.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -26,7 +26,7 @@ pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<SandboxId>) -> io::Result<()>
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
             Err(e) => return Err(e),
             Ok(()) => {
-                tracing::warn!(%sandbox, files = %link.display(), "the cluster does not know this sandbox any more; its files are removed in a week")
+                tracing::warn!(%sandbox, files = %link.display(), "the cluster has no record of this sandbox; its files will be removed in a week")
             }
         }
     }

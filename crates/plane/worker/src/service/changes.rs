@@ -1,4 +1,5 @@
-//! Wakes the readers of a command when it prints. If each only looked now and then, its two streams would arrive out of order.
+//! Wakes readers through inotify when a command writes output. Polling would deliver stdout and
+//! stderr out of order.
 
 use std::collections::HashMap;
 use std::mem::MaybeUninit;

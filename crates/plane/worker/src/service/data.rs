@@ -1,4 +1,4 @@
-//! Answers to [`DataCall`]s. Blocking.
+//! Handles [`DataCall`] requests (blocking).
 
 use std::io::{self, ErrorKind};
 

@@ -1,5 +1,5 @@
-//! Readers that follow output while it is written. What they have not got yet is kept for them, and the runtime is told of it by a
-//! file beside the output ([`prism_runtime::readers_file`]).
+//! Tracks clients that follow live output. Their position is written to
+//! [`prism_runtime::readers_file`] so that the runtime retains unread output.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;

@@ -1,4 +1,4 @@
-//! Reading what tasks and commands write, and waiting for more of it.
+//! Reads task and exec output, optionally waiting for more.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The snapshots of this node: an archive each, and a record beside it.
+//! Stores this node's snapshots, each as an archive and a metadata record.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ pub(super) fn take(
     }
     let mut entropy = [0u8; 16];
     let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
-    filled.map_err(|e| disk_error("draw an id", &e.into()))?;
+    filled.map_err(|e| disk_error("generate an id", &e.into()))?;
     let id = Id::new(now().0, u128::from_le_bytes(entropy));
     let data_dir = &shared.config.data_dir;
     let scratch = launch::scratch(data_dir, &RunId::sandbox(sandbox));
@@ -101,8 +101,7 @@ pub(super) fn take(
         origin,
         is_pulled,
     };
-    keep_record(&archive, &record)
-        .map_err(|e| disk_error("keep the record of the snapshot", &e))?;
+    keep_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
     Ok(record.into())
 }
 

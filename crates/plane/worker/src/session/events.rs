@@ -1,4 +1,4 @@
-//! What the runtime tells.
+//! Handles runtime events.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ impl Worker {
                             self.reports.exec_over(sandbox, exec, report)
                         }
                         None => {
-                            tracing::warn!(%id, "the runtime told of a run that nobody asked for")
+                            tracing::warn!(%id, "the runtime reported an unknown run")
                         }
                     },
                 },
@@ -80,7 +80,7 @@ impl Worker {
 
     /// The supervisor died and was replaced. The new one tells of what had begun; what was only handed to the old one is lost too.
     fn on_restarted(&mut self) {
-        tracing::warn!("the supervisor died and was replaced; what it ran is reported lost");
+        tracing::warn!("the supervisor died and was replaced; its runs are reported as lost");
         if self.look_again.is_some() {
             self.greet_again();
         }
@@ -88,13 +88,13 @@ impl Worker {
             Ok(observed) => observed.into_iter().map(|o| o.id).collect(),
             Err(e) => {
                 // It dies again and again: the next one asks again.
-                tracing::warn!(error = %e, "the new supervisor does not say what it knows");
+                tracing::warn!(error = %e, "the new supervisor did not list its runs");
                 return;
             }
         };
         let lost = || RunReport {
             cause: StopCause::Lost,
-            ..RunReport::not_started(super::now(), "its supervisor died before it began")
+            ..RunReport::not_started(super::now(), "the supervisor died before starting it")
         };
         let tasks: Vec<TaskRef> = self.queue.running().collect();
         for task in tasks {
@@ -124,7 +124,7 @@ impl Worker {
                 });
             }
             Some(Run::Exec(sandbox, exec)) => self.shared.table.exec_started(sandbox, &exec, at),
-            None => tracing::warn!(%id, "the runtime told of a run that nobody asked for"),
+            None => tracing::warn!(%id, "the runtime reported an unknown run"),
         }
     }
 

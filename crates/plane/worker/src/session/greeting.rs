@@ -1,4 +1,5 @@
-//! How a session begins: what this node is and holds, and what the control plane says to that.
+//! The session handshake: reports the node's facts and current work, and applies the control
+//! plane's response.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ impl Worker {
     /// The control plane sees something else: it is told what is held where that differs.
     pub(super) fn on_compare(&mut self, sums: &[Sum]) -> Result<(), String> {
         let told = self.told.as_ref();
-        let told = told.ok_or("a comparison of nothing, or of what is settled")?;
+        let told = told.ok_or("received a comparison outside a session handshake")?;
         let answer = told.answer(sums).map_err(|why| why.to_string())?;
         self.reports.answer(ToControl::Held(Box::new(answer)));
         Ok(())
@@ -76,7 +77,7 @@ impl Worker {
         sandboxes: &[SandboxId],
     ) -> Result<(), String> {
         let told = self.told.take();
-        let told = told.ok_or("it says what is unwanted of nothing, or once more")?;
+        let told = told.ok_or("received a list of unwanted work outside a session handshake")?;
         let (tasks, sandboxes) = told.keep(tasks, sandboxes);
         self.on_desired(&tasks, &sandboxes);
         Ok(())

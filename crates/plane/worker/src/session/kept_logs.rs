@@ -1,4 +1,5 @@
-//! The output that this node keeps of work that is over: whose it is, as the leader says; removed with its job, and trimmed to the budget.
+//! Manages the logs of finished work: learns their namespaces from the leader, removes them with
+//! their job and trims them to the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,7 +74,10 @@ fn count_and_trim(shared: &Shared, sizes: &mut Sizes, owners: Option<&BTreeMap<I
         .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)));
     match trimmed {
         Ok(0) => {}
-        Ok(freed) => tracing::info!(freed, "removed the oldest of the largest logs"),
+        Ok(freed) => tracing::info!(
+            freed,
+            "removed old logs to stay within the log storage limit"
+        ),
         Err(e) => tracing::warn!(error = %e, "could not trim the logs; trying again in a minute"),
     }
 }

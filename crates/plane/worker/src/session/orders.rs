@@ -1,4 +1,4 @@
-//! What the control plane asks, and what is started because of it.
+//! Handles control plane messages and starts the tasks they assign.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,7 @@ impl Worker {
             return;
         }
         if let Err(e) = self.shared.runtime.renew(&ids, until) {
-            tracing::warn!(error = %e, "could not give runs more time; they end with their lease unless the next try succeeds");
+            tracing::warn!(error = %e, "could not renew leases; the runs will be killed unless the next renewal succeeds");
         }
     }
 
@@ -141,7 +141,7 @@ impl Worker {
         let job = bundle.job;
         let spec = bundle.spec.clone();
         if let Err(e) = self.write_inputs(Arc::new(bundle)).await {
-            tracing::error!(%job, error = %e, "could not write the files of a job; its tasks do not start");
+            tracing::error!(%job, error = %e, "could not write a job's files; its tasks cannot start");
             self.unwritten.insert(job, e);
         }
         self.logs.note(job.0, spec.namespace.clone());
@@ -171,7 +171,7 @@ impl Worker {
             };
             match &last {
                 Ok(()) => break,
-                Err(e) => tracing::warn!(error = %e, "could not write the files of a job at once"),
+                Err(e) => tracing::warn!(error = %e, "an attempt to write a job's files failed"),
             }
         }
         last
@@ -332,7 +332,7 @@ impl Worker {
                     })
                     .and_then(|launch| self.attach(reference, spec, launch)),
                 None => Err(RuntimeError::Invalid(unwritten.map_or_else(
-                    || "its job's spec never arrived".to_owned(),
+                    || "the node never received the job's spec".to_owned(),
                     |why| format!("its files could not be written on this node: {why}"),
                 ))),
             };

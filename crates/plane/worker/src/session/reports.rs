@@ -1,4 +1,5 @@
-//! What goes back to the control plane: an outbox, outcomes until they are acknowledged, and the blocking work behind them.
+//! Sends reports to the control plane. Outcomes are collected on blocking threads and retained
+//! until acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -355,7 +356,7 @@ impl Reports {
             .and_then(|()| self.shared.runtime.forget(&ids))
             .and_then(|()| point!("worker.ack.after_forget").map_err(unavailable));
         if let Err(e) = forgotten {
-            tracing::warn!(error = %e, "the runtime does not forget runs; it is told again at the next start");
+            tracing::warn!(error = %e, "could not remove finished runs from the runtime; trying again at the next start");
         }
     }
 
@@ -418,7 +419,7 @@ impl Reports {
                 &mut report,
             );
             if let Err(e) = shared.table.exec_over(sandbox, &exec, report) {
-                tracing::warn!(%sandbox, exec, error = %e, "could not keep the record of an exec");
+                tracing::warn!(%sandbox, exec, error = %e, "could not save an exec record");
                 return;
             }
             for old in shared.table.surplus(sandbox, shared.config.log_bytes) {
@@ -466,7 +467,7 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
     {
         outcome::add(
             &mut report.detail,
-            &format!("secrets could not be hidden in its output: {e}"),
+            &format!("could not redact secrets from its output: {e}"),
         );
     }
     note_refusals(config, task.job.0, &run, report);
@@ -482,5 +483,5 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
 }
 
 fn not_removed(path: &Path, e: &dyn std::fmt::Display) {
-    tracing::warn!(path = %path.display(), error = %e, "could not remove the files of a run; they go at the next start");
+    tracing::warn!(path = %path.display(), error = %e, "could not remove the files of a run; trying again at the next start");
 }

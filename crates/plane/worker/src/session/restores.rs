@@ -1,4 +1,5 @@
-//! Sandboxes whose disks are being filled from snapshots. That can take minutes, in which the session has to go on.
+//! Restores sandbox disks from snapshots in the background, because a restore can take minutes and
+//! must not block the session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ const AT_ONCE: usize = 4;
 pub(super) type Prepared = Result<Launch, String>;
 
 /// Why there is nothing after a panic.
-pub(super) const PANICKED: &str = "preparing it panicked, which is a defect";
+pub(super) const PANICKED: &str = "internal error: preparing the sandbox panicked";
 
 /// What was asked of a sandbox meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +60,10 @@ impl Restores {
         self.asked.insert(id, (Asked::Run, ended.clone()));
         self.work.spawn(async move {
             let Some(_turn) = ended.run_until_cancelled(turns.acquire()).await else {
-                return (id, Err("it was ended before it began".to_owned()));
+                return (
+                    id,
+                    Err("the sandbox was stopped before it started".to_owned()),
+                );
             };
             let done = tokio::task::spawn_blocking(prepare).await;
             (id, done.unwrap_or_else(|_| Err(PANICKED.to_owned())))

@@ -1,4 +1,4 @@
-//! Sandboxes start, end, and are removed.
+//! Starts, stops and removes sandboxes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -42,7 +42,7 @@ impl Worker {
             ids.remove(id);
         }
         if let Err(e) = unknown::mark(&self.shared.config.data_dir, &ids) {
-            tracing::warn!(error = %e, "could not note which sandboxes the cluster does not know; their files stay");
+            tracing::warn!(error = %e, "could not mark the sandboxes that are unknown to the cluster; keeping their files");
         }
         self.has_unknown = !ids.is_empty();
     }
@@ -80,7 +80,7 @@ impl Worker {
             };
             staging::forget(&shared, sandbox.0);
             if let Err(e) = shared.table.remove(sandbox).and(removed) {
-                tracing::warn!(%sandbox, error = %e, "could not remove all of a sandbox; the rest goes at the next start");
+                tracing::warn!(%sandbox, error = %e, "could not fully remove a sandbox; trying again at the next start");
             }
         });
     }
@@ -137,7 +137,7 @@ impl Worker {
             }
         }
         if let Err(e) = self.shared.runtime.launch(batch) {
-            tracing::error!(error = %e, "the runtime takes no sandboxes; they are reported when it is back");
+            tracing::error!(error = %e, "the runtime could not launch sandboxes; they will be reported when it recovers");
         }
     }
 }
@@ -151,7 +151,7 @@ fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) ->
     }
     if is_new && shared.table.len() >= config.sandboxes_max {
         return Err(format!(
-            "this node holds {} sandboxes, as many as it may; delete some",
+            "this node has reached its limit of {} sandboxes; delete some",
             config.sandboxes_max
         ));
     }
@@ -172,7 +172,7 @@ fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) ->
         .give(spec.resources.gpu, &mut launch)
         .map_err(|e| e.to_string())?
     {
-        return Err("what is free of this node's GPUs is in shares of several, or taken by a run without this server; try again when other work has ended".to_owned());
+        return Err("this node's free GPU capacity is split across several GPUs or in use by a local run; try again when other work has finished".to_owned());
     }
     if is_new && spec.snapshot.is_none() {
         let scratch = launch::scratch(&config.data_dir, &launch.id);
@@ -191,7 +191,7 @@ fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) ->
     shared
         .table
         .add(id, spec.clone())
-        .map_err(|e: io::Error| format!("its record cannot be written: {e}"))?;
+        .map_err(|e: io::Error| format!("cannot save the sandbox record: {e}"))?;
     Ok(launch)
 }
 
@@ -201,6 +201,6 @@ fn note_use(shared: &super::Shared, spec: &SandboxSpec) {
     if let Some(archive) = spec.snapshot.as_ref().and_then(archive)
         && let Err(e) = File::open(&archive).and_then(|file| file.set_modified(SystemTime::now()))
     {
-        tracing::warn!(archive = %archive.display(), error = %e, "could not note the use of a snapshot; it may go sooner");
+        tracing::warn!(archive = %archive.display(), error = %e, "could not update a snapshot's last-used time; it may expire early");
     }
 }

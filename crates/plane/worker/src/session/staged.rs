@@ -1,4 +1,5 @@
-//! The loop's side of staging: which jobs are ready, what is asked of the leader for the others, and volumes that have become too full.
+//! Staging state in the session loop: which jobs are ready, pending requests to the leader and
+//! volumes that exceed their size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -179,7 +180,7 @@ impl Worker {
                 .any(|secret| secret.host.is_some())
         {
             return Err(RuntimeError::Unsupported(
-                "a secret's `host` needs a sandbox, and none can be made here".to_owned(),
+                "a secret's `host` needs a sandbox, but this node cannot create one".to_owned(),
             ));
         }
         match self
@@ -190,7 +191,7 @@ impl Worker {
             Ok(true) => Ok(launch),
             Ok(false) => Err(RuntimeError::Busy(String::new())),
             Err(e) => Err(RuntimeError::Unavailable(format!(
-                "its claim on a GPU cannot be written: {e}"
+                "cannot record the task's GPU reservation: {e}"
             ))),
         }
     }

@@ -1,4 +1,5 @@
-//! Images from registries: pulled by digest, unpacked by the engine, and removed when the cache is full.
+//! Pulls registry images by digest, has the engine unpack them and evicts them when the cache is
+//! full.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -152,7 +153,7 @@ pub(crate) fn remove(shared: &Shared, name: &str) -> io::Result<()> {
     let busy = |who| {
         Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
-            format!("{who} uses it"),
+            format!("the image is in use by {who}"),
         ))
     };
     if let Some(loaded) = shared

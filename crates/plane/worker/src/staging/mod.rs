@@ -1,6 +1,5 @@
-//! What a node gets and sets up once for a job or sandbox, before anything of it runs: image, trees, volumes, secrets, network. Blocking.
-//!
-//! `kept/ID` has what stays until the work is removed: links to its image and trees, and its outputs.
+//! Prepares the image, directory trees, volumes, secrets and network once per job or sandbox
+//! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
 pub(crate) mod gpus;
 pub(crate) mod images;
@@ -86,7 +85,7 @@ pub(crate) fn stage(
             .offers
             .devices
             .get(name)
-            .ok_or_else(|| format!("devices: this node offers no {name}"))?;
+            .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
         staged
             .layers
             .extend(files.iter().map(|file| device_layer(file)));
@@ -100,7 +99,7 @@ pub(crate) fn stage_job(shared: &Shared, job: JobId, spec: &JobSpec) -> Result<S
     for tree in &spec.project.trees {
         let layer = hold(shared, spec.namespace.as_str(), &tree.sha256, Some(job))
             .and_then(|held| held.layer())
-            .map_err(of(&format!("the folder for {}", tree.at)))?;
+            .map_err(of(&format!("the directory for {}", tree.at)))?;
         match tree.at == TASK_DIR {
             true => staged.layers.push(layer),
             false => staged.show(layer.join("work"), &tree.at, true),
@@ -142,7 +141,7 @@ pub(crate) fn forget(shared: &Shared, owner: Id) {
         .and_then(|()| crate::outputs::remove(&shared.config, JobId(owner)))
         .and_then(|()| std::fs::remove_dir_all(dir));
     if let Err(e) = removed {
-        tracing::warn!(%owner, error = %e, "could not remove all that was kept of removed work");
+        tracing::warn!(%owner, error = %e, "could not remove all files of a deleted job or sandbox");
     }
 }
 
@@ -174,6 +173,6 @@ pub(crate) fn on_answer(shared: &Shared, owner: Id, is_known: bool) {
     } else if !has_made() || is_older(&since, WEEK) {
         forget(shared, owner);
     } else if std::fs::File::create_new(since).is_ok() {
-        tracing::info!(%owner, "the leader does not know this work; its outputs and volumes stay for a week");
+        tracing::info!(%owner, "the leader has no record of this job or sandbox; keeping its outputs and volumes for a week");
     }
 }

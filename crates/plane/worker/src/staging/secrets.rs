@@ -1,4 +1,5 @@
-//! The secrets and the network settings of what runs here. They are files in memory: never on the disk, and there after the daemon's restart.
+//! Stores secrets and network settings as in-memory files, which stay off the disk but survive
+//! daemon restarts.
 
 use std::fs;
 use std::io;
@@ -69,7 +70,7 @@ fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
         .filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| {
         io::Error::other(format!(
-            "{name} is no text in UTF-8: set it again as such, or give it as a `file`"
+            "{name} is not UTF-8 text: set it to a text value, or mount it as a `file`"
         ))
     })?;
     Ok(text
@@ -168,7 +169,7 @@ pub(super) fn stage(
             let header = header.replace(SecretUse::VALUE, &text(config, owner, &secret.name)?);
             if header.contains(char::is_control) {
                 return Err(io::Error::other(format!(
-                    "{} has several lines, which no header can",
+                    "{} contains line breaks or control characters, so it cannot be used in a header",
                     secret.name
                 )));
             }
@@ -224,7 +225,7 @@ pub(super) fn make_own(dir: &std::path::Path) -> io::Result<()> {
         || found.mode() & 0o077 != 0
     {
         return Err(io::Error::other(format!(
-            "{} is not this account's alone",
+            "{} must be a directory that only this user can access",
             dir.display()
         )));
     }

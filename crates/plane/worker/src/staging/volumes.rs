@@ -1,4 +1,5 @@
-//! Volumes by name: the operator's folders, and managed ones in `volumes/KEY`, with their files in `data` and their limit in `size`.
+//! Named volumes: directories offered by the operator, and managed volumes in `volumes/KEY`, with
+//! files in `data` and the limit in `size`.
 
 use std::fs;
 use std::io;
@@ -104,12 +105,7 @@ pub(crate) fn overfull(shared: &Shared, key: &str) -> Option<(u64, String)> {
         size(&shared.config, key)?,
         key.split('.').nth(1)?,
     );
-    (taken > size.0).then(|| {
-        (
-            taken,
-            format!("the volume {name} holds more than its size of {size}"),
-        )
-    })
+    (taken > size.0).then(|| (taken, format!("volume {name} exceeds its size of {size}")))
 }
 
 pub(super) fn stage(
@@ -119,7 +115,7 @@ pub(super) fn stage(
 ) -> io::Result<()> {
     if !attached.paths.is_empty() && !config.allow_plain {
         return Err(io::Error::other(
-            "this node shows none of its folders by path without --allow-plain",
+            "this node does not mount host directories by path without --allow-plain",
         ));
     }
     for volume in &attached.paths {
@@ -133,7 +129,9 @@ pub(super) fn stage(
                 .volumes
                 .get(&volume.name)
                 .cloned()
-                .ok_or_else(|| io::Error::other(format!("this node offers no {}", volume.name)))?,
+                .ok_or_else(|| {
+                    io::Error::other(format!("this node does not offer {}", volume.name))
+                })?,
         };
         staged.show(
             path,

@@ -1,4 +1,4 @@
-//! How a thread that stages something asks the leader. It waits through a change of leaders.
+//! Blocking requests from staging threads to the leader. A request survives a leader change.
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -22,7 +22,7 @@ impl Wants {
         let _then_nobody_answers = self.0.blocking_send((want, answer)).is_ok();
         answered
             .recv_timeout(PATIENCE)
-            .map_err(|_| io::Error::other("no server answers"))?
+            .map_err(|_| io::Error::other("no server responded"))?
             .map_err(io::Error::other)
     }
 

@@ -1,4 +1,4 @@
-//! One try of a request, and what its refusal means.
+//! Sends one attempt of a request and classifies its errors.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -127,16 +127,16 @@ impl Client {
             Err(_) if body.starts_with(b"this port speaks TLS") => {
                 let (address, why) = (
                     self.inner.base.clone(),
-                    "its address begins with https://".to_owned(),
+                    "use an address that starts with https://".to_owned(),
                 );
                 (ClientError::Tls { address, why }, false)
             }
             Err(_) if matches!(status, 413 | 429) => {
                 let why = match status {
                     413 => {
-                        "a proxy refuses a request of this size (413): let it take 24 MiB, in nginx with client_max_body_size"
+                        "a proxy rejected the request as too large (413): raise its limit to 24 MiB (client_max_body_size in nginx)"
                     }
-                    _ => "a proxy refuses so many requests (429)",
+                    _ => "a proxy is rate-limiting requests (429)",
                 };
                 let rejection = prism_types::Rejection {
                     retryable: status == 429,
@@ -147,7 +147,7 @@ impl Client {
             }
             // A proxy whose server is away. Whether it has passed the request on is not known.
             Err(_) if matches!(status, 502..=504) => {
-                let why = format!("a proxy answers {status} in the server's place");
+                let why = format!("a proxy returned {status}");
                 let again =
                     call.repeatable && (is_invited || self.inner.served.load(Ordering::Relaxed));
                 (self.lost(call.key.clone(), why), again)

@@ -1,4 +1,4 @@
-//! What is to be sent.
+//! Describes a request to be sent.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Call {
         self.body = serde_json::to_vec(body)
             .map_err(|e| ClientError::Protocol {
                 address: self.target.as_str().to_owned(),
-                why: format!("the request cannot be written as JSON: {e}"),
+                why: format!("cannot encode the request as JSON: {e}"),
             })?
             .into();
         self.content_type = Some("application/json");

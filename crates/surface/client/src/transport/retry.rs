@@ -1,7 +1,5 @@
-//! When a request is sent again, and for how long.
-//!
-//! A request is repeated when nothing was sent, when it only reads, or when it carries an idempotency key; never longer than
-//! the client's timeout.
+//! The retry policy. A request is retried, up to the client's timeout, if it was never sent, is
+//! read-only or carries an idempotency key.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -106,8 +104,8 @@ impl Client {
     fn out_of_time(&self, call: &Call, refused: Option<ClientError>) -> ClientError {
         let why = match refused {
             Some(refusal) if call.method == Method::GET => return refusal,
-            Some(refusal) => format!("time ran out; before it said: {refusal}"),
-            None => "time ran out".to_owned(),
+            Some(refusal) => format!("timed out; last error: {refusal}"),
+            None => "timed out".to_owned(),
         };
         self.lost(call.key.clone(), why)
     }
@@ -118,7 +116,7 @@ impl Client {
             ClientError::Api { status, mut body } if body.outcome == Outcome::NotApplied => {
                 body.outcome = Outcome::Unknown;
                 body.message = format!(
-                    "{}; but an earlier try of the same request may have been carried out ({why})",
+                    "{}; an earlier attempt at the same request may have been applied ({why})",
                     body.message
                 );
                 ClientError::Api { status, body }

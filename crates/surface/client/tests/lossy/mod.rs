@@ -1,4 +1,4 @@
-//! A TCP proxy that loses what it is told to lose.
+//! A TCP proxy that drops traffic on demand.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 

@@ -1,4 +1,4 @@
-//! The GPUs of this machine, by their device files.
+//! Discovers this node's GPUs from their device files.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Which run has which GPU. The leader counts them; here they get names. A claim is a file in memory, so that it holds across a restart and
-//! between all nodes of an account, those of `prismctl run` too.
+//! Assigns specific GPUs to runs; the leader only counts them. Reservations are in-memory files, so
+//! they survive daemon restarts and are shared by all of a user's nodes, including `prismctl run`.
 
 mod find;
 

@@ -1,4 +1,4 @@
-//! An S3-compatible bucket.
+//! Client for S3-compatible buckets.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -143,7 +143,9 @@ impl Bucket {
         // This one may fail with a status of 200.
         retrying(
             || match text(self.agent.post(url.as_str()).send(&body))?.contains("<Error>") {
-                true => Err(io::Error::other("it could not join the parts")),
+                true => Err(io::Error::other(
+                    "the bucket could not complete the multipart upload",
+                )),
                 false => Ok(()),
             },
         )
@@ -178,7 +180,7 @@ impl Bucket {
         retrying(
             || match answer(self.agent.get(url.as_str()).header("range", &range).call())? {
                 whole if offset > 0 && whole.status() != 206 => {
-                    Err(invalid("the bucket knows no ranges"))
+                    Err(invalid("the bucket does not support range requests"))
                 }
                 part => http::body(part, length),
             },

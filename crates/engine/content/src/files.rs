@@ -1,4 +1,4 @@
-//! Small things that are done with files here.
+//! File system and hashing helpers.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};

@@ -1,6 +1,6 @@
-//! Files by their SHA-256 on a node's disk, and the ways in and out: other nodes, image registries, a bucket. All of it blocks.
-//!
-//! Whoever needs a content has a hard link to it, so the file system counts the references, across crashes and processes.
+//! Blocking content-addressed storage, with transfers involving other nodes, registries and
+//! buckets. Each user of an object holds a hard link, so reference counts survive crashes and work
+//! across processes.
 
 #![forbid(unsafe_code)]
 

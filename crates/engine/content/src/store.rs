@@ -1,4 +1,5 @@
-//! The contents of a node: `SCOPE/objects/SHA256`, and `SCOPE/partial/SHA256` until one is whole and checked.
+//! The node's object store. Objects stay in `SCOPE/partial/SHA256` until complete and verified,
+//! then move to `SCOPE/objects/SHA256`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -77,7 +78,7 @@ impl Scope {
     pub(crate) fn at(&self, part: &str, sha256: &str) -> io::Result<PathBuf> {
         match is_digest(sha256) {
             true => Ok(self.0.join(part).join(sha256)),
-            false => Err(invalid("a digest has 64 hexadecimal digits in lower case")),
+            false => Err(invalid("a digest must be 64 lower-case hexadecimal digits")),
         }
     }
 
@@ -109,7 +110,9 @@ impl Scope {
     /// `InvalidData` for a piece beyond what has come, and for a content that is not what its digest says, which is dropped.
     pub fn write(&self, batch: &[Piece], mut data: &[u8]) -> io::Result<()> {
         if Piece::checked_length(batch) != Some(data.len() as u64) {
-            return Err(invalid("the pieces and their bytes do not agree"));
+            return Err(invalid(
+                "the chunk lengths do not match the size of the data",
+            ));
         }
         private_dir(&self.0.join("objects"))?;
         let held = lock(&self.0.join("partial"))?;
@@ -127,7 +130,7 @@ impl Scope {
             };
             if piece.offset > has {
                 return Err(invalid(format!(
-                    "{has} bytes of {sha256} have come, and this piece begins at {}",
+                    "received {has} bytes of {sha256}, but this chunk starts at offset {}",
                     piece.offset
                 )));
             }
@@ -144,7 +147,7 @@ impl Scope {
                 if sha256_of(&file)?.0 != *sha256 {
                     fs::remove_file(&path)?;
                     return Err(invalid(format!(
-                        "what came for sha256:{sha256} has another digest"
+                        "the data received for sha256:{sha256} does not match that digest"
                     )));
                 }
                 whole.insert(sha256, path);
@@ -167,7 +170,9 @@ impl Scope {
     /// `NotFound`.
     pub fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>> {
         let length = Piece::checked_length(batch).filter(|length| *length <= BATCH_BYTES);
-        let mut data = Vec::with_capacity(length.ok_or_else(|| invalid("no such batch"))? as usize);
+        let mut data = Vec::with_capacity(
+            length.ok_or_else(|| invalid("the batch is invalid or too large"))? as usize,
+        );
         for piece in batch {
             let mut file = File::open(self.object(&piece.sha256)?)?;
             file.seek(SeekFrom::Start(piece.offset))?;
@@ -205,7 +210,7 @@ impl Scope {
             .or_else(|_| peers.size(sha256))?;
         if size > most {
             return Err(invalid(format!(
-                "{sha256} has {size} bytes; at most {most}"
+                "{sha256} is {size} bytes; the limit is {most}"
             )));
         }
         self.fetch([(sha256, size)], |batch| peers.read(batch))?;

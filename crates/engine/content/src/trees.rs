@@ -1,5 +1,5 @@
-//! Uploaded folders, in `SCOPE/trees/SHA256`: `objects` has a link to each content, `held` is there once that is whole and is linked to by
-//! each job, and `layer/work` is the folder itself, made when a task first needs it.
+//! Uploaded directories in `SCOPE/trees/SHA256`. `objects` links to each file's content, `held`
+//! marks a complete upload and is hard-linked by each job, and `layer/work` is built on first use.
 
 use std::fs::{self, File, Permissions};
 use std::io;

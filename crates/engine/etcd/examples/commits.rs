@@ -1,4 +1,5 @@
-//! How many commits a second a fresh etcd on this machine takes, by callers: `cargo run --release -p prism-etcd --example commits`.
+//! Measures commit throughput on a fresh local etcd at several concurrency levels.
+//! Run with `cargo run --release -p prism-etcd --example commits`.
 #![allow(clippy::unwrap_used, reason = "a measurement ends when it fails")]
 
 #[path = "../tests/kit/mod.rs"]

@@ -1,5 +1,5 @@
-//! Calls to an etcd cluster over its JSON gateway: connections that are kept, a bound on calls at once, a deadline for
-//! each, the next member when one does not answer, and a login that is renewed. Knows nothing of stores.
+//! Client for etcd's JSON gateway, with connection pooling, a concurrency limit, timeouts, failover
+//! and token renewal.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -66,12 +66,12 @@ impl Client {
         let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
         let secure = addresses.iter().filter(|a| a.is_secure()).count();
         if addresses.is_empty() {
-            return Err(wrong("the etcd endpoints", "there is none"));
+            return Err(wrong("the etcd endpoints", "at least one is required"));
         }
         if secure != 0 && secure != addresses.len() {
             return Err(wrong(
                 "the etcd endpoints",
-                "some are https and some are not",
+                "http and https cannot be mixed",
             ));
         }
         let tls = match (&config.tls, secure > 0) {
@@ -79,14 +79,14 @@ impl Client {
             (None, false) => None,
             (None, true) => {
                 return Err(wrong(
-                    "the TLS of etcd",
-                    "an https endpoint needs the CA's file",
+                    "the etcd TLS settings",
+                    "an https endpoint needs a CA certificate file",
                 ));
             }
             (Some(_), false) => {
                 return Err(wrong(
-                    "the TLS of etcd",
-                    "there are files for it, but the endpoints say http",
+                    "the etcd TLS settings",
+                    "TLS files are set, but the endpoints use http",
                 ));
             }
         };
@@ -140,7 +140,7 @@ impl Client {
                 Err(fault) => return Err(fault),
                 Ok(bytes) => {
                     return serde_json::from_slice(&bytes)
-                        .map_err(|e| Fault::Lost(format!("its answer is not understood: {e}")));
+                        .map_err(|e| Fault::Lost(format!("cannot parse the response: {e}")));
                 }
             }
         }
@@ -162,7 +162,7 @@ impl Client {
             let left = until.saturating_duration_since(Instant::now());
             let place = tokio::time::timeout(left.max(self.timeout), self.asking.acquire()).await;
             let Ok(Ok(place)) = place else {
-                let why = "too many reads wait for etcd".to_owned();
+                let why = "too many reads are waiting for etcd".to_owned();
                 return Err(Fault::Not(Kind::Busy, why));
             };
             let answer = self.call(path, body.clone()).await;
@@ -184,7 +184,7 @@ impl Client {
         if known.is_err_and(|known| known != id) {
             self.turn(member);
             return Err(Fault::Lost(format!(
-                "{} belongs to another etcd cluster than the other endpoints; correct the endpoints",
+                "{} belongs to a different etcd cluster than the other endpoints; correct the endpoints",
                 self.members[member].address.url
             )));
         }
@@ -202,11 +202,13 @@ impl Client {
             Ok(Ok(whole)) => whole.to_bytes(),
             Ok(Err(error)) => {
                 self.turn(member);
-                return Err(Fault::Lost(format!("its answer broke off: {error}")));
+                return Err(Fault::Lost(format!(
+                    "the response was interrupted: {error}"
+                )));
             }
             Err(_) => {
                 self.turn(member);
-                return Err(Fault::Lost("its answer did not end in time".to_owned()));
+                return Err(Fault::Lost("timed out reading the response".to_owned()));
             }
         };
         self.keep(member, connection);
@@ -346,7 +348,7 @@ impl Client {
         let not = |why: &str| {
             Fault::Not(
                 Kind::Unreachable,
-                format!("the login was not answered: {why}"),
+                format!("no response to the login request: {why}"),
             )
         };
         let (response, ..) = sent.map_err(|fault| not(fault.why()))?;
@@ -357,7 +359,7 @@ impl Client {
         let bytes = match whole {
             Ok(Ok(whole)) => whole.to_bytes(),
             Ok(Err(error)) => return Err(not(&error.to_string())),
-            Err(_) => return Err(not("no answer in time")),
+            Err(_) => return Err(not("timed out waiting for a response")),
         };
         if status != StatusCode::OK {
             return Err(match Fault::of(status.as_u16(), &json::problem(&bytes)) {

@@ -1,4 +1,4 @@
-//! How to open a store on etcd. Plain values; made by the node from its own configuration.
+//! Configuration of the etcd store.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What the tasks of one store share, and the questions that they all ask: who leads, may this be written, is the mirror current.
+//! State shared by the store's tasks, with leadership, fencing and read freshness checks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -103,15 +103,13 @@ pub(crate) fn unavailable(fault: &Fault) -> StoreError {
     let what = match fault.kind() {
         Some(Kind::NoSpace) => {
             return StoreError::Full {
-                why: format!(
-                    "etcd's space quota is used up, which raises its alarm NOSPACE: {fault}"
-                ),
+                why: format!("etcd exceeded its space quota and raised the NOSPACE alarm: {fault}"),
                 advice: fault.advice().to_owned(),
             };
         }
-        Some(Kind::TooLarge) => "etcd allows smaller requests than Prism sends",
-        Some(Kind::Denied | Kind::Token) => "etcd does not allow it",
-        _ => "etcd did not do it",
+        Some(Kind::TooLarge) => "the request exceeds etcd's size limit",
+        Some(Kind::Denied | Kind::Token) => "etcd denied access",
+        _ => "the etcd request failed",
     };
     StoreError::Unavailable {
         why: format!("{what}: {fault}"),
@@ -170,7 +168,7 @@ impl Engine {
         reign.held = None;
         reign.ended = Some(why.to_owned());
         drop(reign);
-        tracing::warn!(fence, why, "this server does not lead the store any more");
+        tracing::warn!(fence, why, "this server is no longer the store leader");
         self.mirror.outdate(fence + 1);
         self.mode.send_replace(Mode::Follow);
     }
@@ -200,9 +198,9 @@ impl Engine {
     pub(crate) fn who_leads(&self) -> String {
         let seat = self.seat.borrow().clone();
         match (seat, &self.reign().ended) {
-            (Some(seat), _) if seat.writer != self.writer => format!("{} does", seat.name),
+            (Some(seat), _) if seat.writer != self.writer => format!("the leader is {}", seat.name),
             (_, Some(why)) => format!("its leadership ended: {why}"),
-            _ => "nobody does".to_owned(),
+            _ => "there is no leader".to_owned(),
         }
     }
 
@@ -239,7 +237,7 @@ impl Engine {
         }
         self.mirror.table.running()?;
         Err(StoreError::Unavailable {
-            why: "etcd has commits that this server has not been sent yet".to_owned(),
+            why: "this server has not received the latest commits from etcd yet".to_owned(),
             advice: "try again, or read at a revision that this server has".to_owned(),
         })
     }

@@ -1,4 +1,4 @@
-//! What goes wrong with etcd, in Prism's words: why a store does not open, and what an answer means for a request.
+//! Errors from opening the store, and classification of etcd's error responses.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum OpenError {
     /// The configuration cannot be right.
-    #[error("{what}: {why}; nothing was asked of etcd, correct the configuration")]
+    #[error("{what}: {why}; nothing was sent to etcd; correct the configuration")]
     Config {
         /// Which setting.
         what: &'static str,
@@ -24,7 +24,7 @@ pub enum OpenError {
     },
     /// No member answered.
     #[error(
-        "no etcd member answered ({why}); nothing was changed, check that etcd runs, its addresses, certificates and firewalls"
+        "no etcd member answered ({why}); nothing was changed; check that etcd is running and reachable with these endpoints and certificates"
     )]
     Unreachable {
         /// What was tried and how it failed.
@@ -37,9 +37,7 @@ pub enum OpenError {
         why: String,
     },
     /// An etcd that is too old for us.
-    #[error(
-        "etcd {found} is too old, 3.4 is the oldest that works; nothing was changed, upgrade etcd"
-    )]
+    #[error("etcd {found} is too old; nothing was changed; upgrade etcd to 3.4 or newer")]
     TooOld {
         /// Its version.
         found: String,
@@ -58,8 +56,9 @@ pub enum OpenError {
     },
     /// What is stored is not what Prism writes.
     #[error(
-        "{key} in etcd does not hold what Prism writes there: {why}; the store was not opened, so that no wrong data is \
-         served; remove what others wrote beneath the prefix, use another prefix, or restore etcd from a backup"
+        "{key} in etcd contains unexpected data: {why}; the store was not opened; \
+         remove other applications' keys from the prefix, use another prefix, or \
+         restore etcd from a backup"
     )]
     Foreign {
         /// The key.
@@ -130,9 +129,10 @@ impl Fault {
             Some((_, kind)) => Self::Not(*kind, said.to_owned()),
             None if status == 404 => Self::Not(
                 Kind::Other,
-                "it has no /v3 interface; is this etcd, with its JSON gateway enabled?".to_owned(),
+                "the endpoint has no /v3 API; check that it is etcd with the JSON gateway enabled"
+                    .to_owned(),
             ),
-            None => Self::Lost(format!("it answered {status}: {said}")),
+            None => Self::Lost(format!("etcd returned HTTP {status}: {said}")),
         }
     }
 
@@ -162,21 +162,23 @@ impl Fault {
     pub(crate) fn advice(&self) -> &'static str {
         match self.kind() {
             Some(Kind::NoSpace) => {
-                "make room in etcd: compact, `etcdctl defrag` each member, raise --quota-backend-bytes if it is still \
-                 full, then `etcdctl alarm disarm`"
+                "free up space in etcd: compact, run `etcdctl defrag` on each member, raise \
+                 --quota-backend-bytes if it is still full, then run `etcdctl alarm disarm`"
             }
             Some(Kind::TooLarge) => {
-                "set --max-request-bytes of etcd back to 1.5 MiB or more, or lower the bytes of a request here"
+                "set etcd's --max-request-bytes to 1.5 MiB or more, or lower Prism's request size"
             }
             Some(Kind::Denied | Kind::Token) => {
-                "check user and password, and that the user may read and write everything beneath the prefix; a password that was changed counts from a restart of prismd"
+                "check the user and password, and that the user can read and write the whole prefix; restart prismd after changing the password"
             }
             Some(Kind::Named) => {
-                "while it has users, give Prism a client certificate without a common name (CN): the user says who it is"
+                "use a client certificate without a common name (CN) when etcd authentication is enabled"
             }
             Some(Kind::Compacted) => "read the current state",
             Some(Kind::Busy) => "etcd is overloaded, try again",
-            Some(Kind::Unreachable | Kind::Other) | None => "check that etcd runs and has a quorum",
+            Some(Kind::Unreachable | Kind::Other) | None => {
+                "check that etcd is running and has a quorum"
+            }
         }
     }
 }

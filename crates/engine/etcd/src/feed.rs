@@ -1,6 +1,5 @@
-//! Reads what others write: a watch of everything beneath the prefix, from where the mirror is. While this server leads nobody else
-//! writes, and only the seat is watched. A watch that breaks is opened again where it was; one that cannot go on
-//! from there, because etcd dropped that history, is replaced by reading the state anew.
+//! Watches etcd for other servers' writes; the leader watches only the leader key. A broken watch
+//! resumes at its last revision, or reloads the state if that revision was compacted.
 
 use std::sync::Arc;
 
@@ -45,16 +44,16 @@ pub(crate) async fn run(engine: Arc<Engine>) {
         let end = tokio::select! {
             // The sender lives in the engine that is held here.
             _changed = modes.changed() => continue,
-            () = engine.poke.notified() => End::Behind("nothing comes on the watch".to_owned()),
+            () = engine.poke.notified() => End::Behind("the watch has stalled".to_owned()),
             end = follow(&engine, mode) => end,
         };
         if engine.mirror.version() > before {
             pause = Pause::default();
         }
         match end {
-            End::Broken(why) => tracing::debug!(why, "the watch of etcd is opened again"),
+            End::Broken(why) => tracing::debug!(why, "reopening the etcd watch"),
             End::Behind(why) => {
-                tracing::info!(why, "the state is read anew from etcd");
+                tracing::info!(why, "reloading the state from etcd");
                 if let Err(why) = again(&engine, mode).await {
                     engine.mirror.stop(why);
                     return;
@@ -74,7 +73,7 @@ async fn again(engine: &Engine, mode: Mode) -> Result<(), String> {
     if mode == Mode::Lead {
         // What was on the way when the watch ended is looked at, too.
         if let Err(fault) = look(engine).await {
-            tracing::debug!(%fault, "who leads could not be read from etcd, trying again");
+            tracing::debug!(%fault, "cannot read the leader from etcd; retrying");
         }
         return Ok(());
     }
@@ -83,7 +82,7 @@ async fn again(engine: &Engine, mode: Mode) -> Result<(), String> {
         Ok((table, position)) => engine.mirror.replace(table, position),
         Err(LoadError::Open(error)) => Err(error.to_string()),
         Err(LoadError::Fault(fault)) => {
-            tracing::warn!(%fault, "the state cannot be read from etcd, trying again");
+            tracing::warn!(%fault, "cannot read the state from etcd; retrying");
             Ok(())
         }
     }
@@ -133,12 +132,12 @@ async fn follow(engine: &Engine, mode: Mode) -> End {
                 ..
             })) => return End::Broken(problem.message),
             Ok(Some(line)) => line.result.unwrap_or_default(),
-            Ok(None) => return End::Broken("it ended".to_owned()),
+            Ok(None) => return End::Broken("the watch stream closed".to_owned()),
             Err(why) => return End::Broken(why),
         };
         if seen.compact_revision > 0 {
             return End::Behind(format!(
-                "etcd dropped its history before {}",
+                "etcd compacted its history before revision {}",
                 seen.compact_revision
             ));
         }
@@ -181,8 +180,8 @@ fn seated(engine: &Engine, event: &Event) {
 fn unseat(engine: &Engine, held: Held, pair: Option<&Pair>) {
     let seat = pair.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
     let why = match &seat {
-        Some(seat) => format!("{} took it", seat.name),
-        None => "its lease ended in etcd, or somebody removed its key".to_owned(),
+        Some(seat) => format!("{} took over", seat.name),
+        None => "its etcd lease expired or the leader key was deleted".to_owned(),
     };
     engine.seat.send_replace(seat);
     engine.depose(held.fence, &why);
@@ -217,7 +216,7 @@ impl Collected {
         if event.removes() {
             let head = engine.config.prefix.clone();
             return Err(End::Wrong(format!(
-                "somebody removed {head}head from etcd, and with it what Prism knows; restore etcd from a backup"
+                "the key {head}head was deleted from etcd, so Prism's state is lost; restore etcd from a backup"
             )));
         }
         let pairs = std::mem::take(&mut self.pairs);
@@ -235,7 +234,7 @@ impl Collected {
         if let Some(pair) = self.pairs.first() {
             let key = pair.key.escape_ascii();
             let prefix = &engine.config.prefix;
-            tracing::warn!(%key, prefix, "something else than Prism wrote beneath its prefix; that is not shown, remove it");
+            tracing::warn!(%key, prefix, "ignoring a key that another application wrote under Prism's prefix; remove it");
         }
         self.pairs.clear();
     }
@@ -258,8 +257,8 @@ async fn entry(engine: &Engine, pair: &Pair, pairs: Vec<Pair>) -> Result<Entry, 
                 let wrong = |why: String| End::Wrong(format!("{}: {why}", pair.key.escape_ascii()));
                 let found = stored(&pair.value).map_err(wrong)?;
                 let batch = batches.get_mut(nth(found.revision));
-                let batch =
-                    batch.ok_or_else(|| wrong("its revision is of another entry".to_owned()))?;
+                let batch = batch
+                    .ok_or_else(|| wrong("its revision belongs to a different entry".to_owned()))?;
                 let key = Key::from(layout.name_of(&pair.key).unwrap_or_default());
                 let value = match found.to {
                     To::Value(value) => value,

@@ -1,5 +1,5 @@
-//! Commits put together into one entry: many callers, one transaction. Each has a revision of its own; a key that several
-//! of them change is written once, and what they made of it in between goes along in the head. No I/O.
+//! Merges commits into one transaction, without I/O. Each commit keeps its own revision. A key
+//! changed several times is written once, with its intermediate values stored in `head`.
 
 use std::collections::BTreeMap;
 

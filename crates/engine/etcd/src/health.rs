@@ -1,4 +1,4 @@
-//! How etcd is: whether it answers, its alarms, and versions with faults that Prism cannot work around. Looked at from time to time.
+//! Periodically checks etcd for availability, alarms and versions with known bugs.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,13 +43,13 @@ fn faults(version: &str) -> Vec<String> {
     let mut found = Vec::new();
     let Some(is) = parse(version) else {
         return vec![format!(
-            "etcd says that its version is {version:?}, which Prism cannot judge"
+            "etcd reports the unrecognized version {version:?}, so Prism cannot check it for known bugs"
         )];
     };
     if ((3, 5, 0)..=(3, 5, 2)).contains(&is) {
         found.push(format!(
-            "etcd {version} can lose writes and let members differ after a crash under load (etcd issue 13766); \
-             upgrade to the latest 3.5 or newer"
+            "etcd {version} can lose writes and leave members inconsistent after a \
+             crash under load (etcd issue 13766); upgrade to the latest 3.5 or newer"
         ));
     }
     let stale = [
@@ -59,8 +59,9 @@ fn faults(version: &str) -> Vec<String> {
     ];
     if stale.iter().any(|bad| bad.contains(&is)) {
         found.push(format!(
-            "etcd {version} can answer reads with old data after a member was paused (etcd issue 20418): a server that \
-             does not lead may show old state then, commits are not concerned; upgrade to 3.4.42, 3.5.28, 3.6.9 or newer"
+            "etcd {version} can return stale reads after a member was paused (etcd \
+             issue 20418): followers may show old state, but commits are not affected; \
+             upgrade to 3.4.42, 3.5.28, 3.6.9 or newer"
         ));
     }
     found
@@ -93,11 +94,11 @@ async fn alarms(client: &Client) -> Vec<String> {
     let advice = |name: &str| {
         match name {
         "NOSPACE" => format!(
-            "etcd's alarm NOSPACE is raised: it takes no writes; {}",
+            "etcd raised the NOSPACE alarm and rejects writes; {}",
             Fault::Not(Kind::NoSpace, String::new()).advice()
         ),
-        "CORRUPT" => "etcd's alarm CORRUPT is raised: its members differ; stop writing, and restore the wrong member".to_owned(),
-        other => format!("etcd's alarm {other} is raised"),
+        "CORRUPT" => "etcd raised the CORRUPT alarm because its members are inconsistent; stop writing and restore the corrupt member".to_owned(),
+        other => format!("etcd raised the {other} alarm"),
     }
     };
     let mut said: Vec<String> = found.iter().map(|a| advice(&a.alarm)).collect();
@@ -120,7 +121,7 @@ pub(crate) async fn run(engine: Arc<Engine>) {
         if behind >= BEHIND_MAX {
             return engine
                 .mirror
-                .stop(format!("etcd holds less than it held before: {SET_BACK}"));
+                .stop(format!("etcd has lost data: {SET_BACK}"));
         }
         let unreachable = compared.err();
         let due = looked.is_none_or(|at| at.elapsed() >= LOOK);
@@ -199,11 +200,11 @@ async fn forget(engine: &Engine, (at, revision): &mut (Instant, i64)) {
         .call::<Dropped>("/v3/kv/compaction", body)
         .await
     {
-        Ok(_) => tracing::debug!(before, "etcd drops its older history"),
+        Ok(_) => tracing::debug!(before, "compacted the etcd history"),
         // Somebody else did.
         Err(fault) if fault.kind() == Some(Kind::Compacted) => {}
         Err(fault) => {
-            tracing::warn!(%fault, "etcd's history was not dropped, it grows until it is")
+            tracing::warn!(%fault, "cannot compact the etcd history; it will grow until compaction succeeds")
         }
     }
 }
@@ -232,7 +233,7 @@ mod tests {
         assert_eq!(count("3.6.8"), 1);
         assert_eq!(count("3.6.9"), 0);
         assert_eq!(count("3.7.0-alpha.0"), 0);
-        assert!(faults("odd")[0].contains("cannot judge"));
+        assert!(faults("odd")[0].contains("unrecognized version"));
         assert!(usable("3.3.25").is_err() && usable("3.4.0").is_ok());
     }
 }

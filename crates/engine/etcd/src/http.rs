@@ -1,4 +1,4 @@
-//! One connection to one member: TCP, TLS when asked for, HTTP/1.1. Opened by `client`, which keeps it for more calls.
+//! Opens an HTTP/1.1 connection to one etcd member, with optional TLS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,12 +38,12 @@ impl Address {
         let secure = match parsed.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(wrong("begins with neither http:// nor https://")),
+            _ => return Err(wrong("must start with http:// or https://")),
         };
         if !matches!(parsed.path(), "" | "/") {
-            return Err(wrong("has a path, which etcd's interface has not"));
+            return Err(wrong("must not have a path"));
         }
-        let host = parsed.host().ok_or_else(|| wrong("names no host"))?;
+        let host = parsed.host().ok_or_else(|| wrong("has no host"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         Ok(Self {
             url: url.trim_end_matches('/').to_owned(),
@@ -78,7 +78,7 @@ pub(crate) fn tls(tls: &Tls) -> Result<Arc<ClientConfig>, OpenError> {
         let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
         let found: Vec<CertificateDer<'static>> = read.map_err(|e| failed(path, e.to_string()))?;
         if found.is_empty() {
-            return Err(failed(path, "it holds no certificate".to_owned()));
+            return Err(failed(path, "the file contains no certificate".to_owned()));
         }
         Ok(found)
     };

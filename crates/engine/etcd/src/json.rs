@@ -1,5 +1,5 @@
-//! The JSON forms of etcd's gateway that are used here: requests are put together as text, since they are mostly
-//! base64; answers are read by serde. Numbers of 64 bits are strings there, and what is zero or empty is left out.
+//! JSON messages of the etcd gateway. Requests are built as text because they are mostly base64.
+//! The gateway encodes 64-bit integers as strings and omits zero and empty fields.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -169,10 +169,10 @@ fn number<'de, D: Deserializer<'de>, N: std::str::FromStr + Default>(d: D) -> Re
         serde_json::Value::String(text) => text,
         serde_json::Value::Number(number) => number.to_string(),
         serde_json::Value::Null => return Ok(N::default()),
-        other => return Err(de::Error::custom(format!("{other} is no number"))),
+        other => return Err(de::Error::custom(format!("{other} is not a number"))),
     };
     text.parse()
-        .map_err(|_| de::Error::custom(format!("{text:?} is no number")))
+        .map_err(|_| de::Error::custom(format!("{text:?} is not a number")))
 }
 
 fn unbase64<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {

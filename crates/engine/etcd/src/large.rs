@@ -1,7 +1,6 @@
-//! What is larger than a request. A large value is brought to etcd in pieces before the commit that refers to them; nobody
-//! sees pieces that nothing refers to. A commit that is still too large for one transaction is written down whole in
-//! pieces, then made by one small transaction that refers to it (from there on it is durable and every reader shows it),
-//! and then brought into its keys step by step; whoever leads next goes on where that stopped.
+//! Stores oversized values and commits as chunks, invisible until a small transaction references
+//! them. A chunked commit is durable and visible from then on. It is applied to its keys in steps
+//! that the next leader can resume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +80,7 @@ impl Engine {
             let body = json::transaction(&holds, operations, None, &[]);
             if let Err(error) = self.upload_one(held, body).await {
                 if let Err(fault) = self.remove_parts(&parts.id()).await {
-                    tracing::info!(%fault, "pieces of a commit that was given up stay until the next leader");
+                    tracing::info!(%fault, "cannot delete the chunks of an abandoned commit; the next leader will delete them");
                 }
                 return Err(error);
             }
@@ -100,7 +99,7 @@ impl Engine {
                 Ok(_) => {
                     self.depose(
                         held.fence,
-                        "another server took it, or its lease ended in etcd",
+                        "another server took over, or the etcd lease expired",
                     );
                 }
                 Err(fault) if fault.passes() => pause.wait().await,

@@ -1,10 +1,10 @@
-//! Where things are in etcd, and the bytes of what Prism writes there.
+//! Key layout and value encoding in etcd.
 //!
 //! ```text
-//! PREFIX head                   what the last entry did: revision, fence, floor (postcard, after a format byte)
-//! PREFIX leader                 who leads; under the leader's lease
-//! PREFIX keys/KEY               a key of the store: nine bytes (kind, revision), then the value as it is
-//! PREFIX parts/ID/N             pieces of what is larger than a request
+//! PREFIX head        last entry's revision, fence and floor (format byte, then postcard)
+//! PREFIX leader      current leader, attached to its lease
+//! PREFIX keys/KEY    nine bytes (kind, revision), then the value
+//! PREFIX parts/ID/N  chunks of an oversized value or commit
 //! ```
 
 use bytes::Bytes;
@@ -190,7 +190,7 @@ impl Head {
         match bytes.split_first() {
             Some((&FORMAT, body)) => postcard::from_bytes(body).map_err(|e| Err(e.to_string())),
             Some((&format, _)) if format > FORMAT => Err(Ok(format)),
-            _ => Err(Err("it has no known format".to_owned())),
+            _ => Err(Err("its format is unknown".to_owned())),
         }
     }
 }
@@ -226,7 +226,7 @@ pub(crate) fn stored(bytes: &Bytes) -> Result<Stored, String> {
     let to = match *kind {
         WHOLE => To::Value(rest),
         PARTED => To::Parts(postcard::from_bytes(&rest).map_err(|e| e.to_string())?),
-        other => return Err(format!("it is of kind {other}")),
+        other => return Err(format!("its kind {other} is unknown")),
     };
     Ok(Stored { revision, to })
 }

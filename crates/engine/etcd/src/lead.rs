@@ -1,5 +1,5 @@
-//! Leadership: the key `leader` under a lease, and a fence that grows with every one who takes it. Whoever leads considers itself
-//! deposed before etcd can have ended the lease, reckoned from when the last renewal was sent.
+//! Leader election using a leased `leader` key and an increasing fencing token. The leader times
+//! its lease from when it sent the last renewal, so it steps down before etcd can expire it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Engine {
             }
         }
         Err(StoreError::NotLeader {
-            leader: "others keep taking it".to_owned(),
+            leader: "other servers keep winning the election".to_owned(),
         })
     }
 
@@ -57,7 +57,7 @@ impl Engine {
         self.seat.send_replace(seat.clone());
         match seat {
             Some(seat) if seat.writer != self.writer => Err(StoreError::NotLeader {
-                leader: format!("{} does", seat.name),
+                leader: format!("the leader is {}", seat.name),
             }),
             _ => Ok(pair.map_or(0, |pair| pair.mod_revision)),
         }
@@ -172,7 +172,7 @@ impl Engine {
     fn unsure(&self) {
         let held = self.reign().held;
         if let Some(held) = held {
-            self.depose(held.fence, "another leadership may have been granted");
+            self.depose(held.fence, "a new leadership term may have started");
         }
     }
 
@@ -208,9 +208,9 @@ impl Engine {
             }
         });
         for id in left {
-            tracing::info!(%id, "removing pieces that an earlier leader left");
+            tracing::info!(%id, "deleting chunks left by a previous leader");
             if let Err(fault) = self.remove_parts(&id).await {
-                tracing::warn!(%id, %fault, "pieces of an earlier leader stay in etcd until the next one");
+                tracing::warn!(%id, %fault, "cannot delete chunks left by a previous leader; the next leader will retry");
             }
         }
         Ok(())
@@ -224,7 +224,7 @@ impl Engine {
             let lease = reign.lease.take();
             drop(reign);
             if let Some(held) = held {
-                self.depose(held.fence, "it was given up");
+                self.depose(held.fence, "it resigned");
             }
             lease
         };
@@ -235,7 +235,7 @@ impl Engine {
         let body = Bytes::from(format!("{{\"ID\":\"{}\"}}", lease.id));
         let asked = self.client.call::<Leased>("/v3/lease/revoke", body).await;
         if let Err(fault) = asked {
-            tracing::info!(%fault, "the lease was not given back, it ends by itself");
+            tracing::info!(%fault, "cannot revoke the lease; it will expire");
         }
     }
 }
@@ -254,7 +254,7 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
             return;
         };
         if left.is_zero() {
-            break "etcd was not reached for the time of its lease".to_owned();
+            break "etcd was unreachable for the duration of the lease".to_owned();
         }
         let sent = boottime();
         let body = Bytes::from(format!("{{\"ID\":\"{id}\"}}"));
@@ -263,7 +263,7 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
             .call_within("/v3/lease/keepalive", body, left.min(every));
         let answer: Result<Line<Leased>, Fault> = asked.await;
         match answer.map(|line| line.result.unwrap_or_default().ttl) {
-            Ok(0) => break "etcd ended its lease".to_owned(),
+            Ok(0) => break "its etcd lease expired".to_owned(),
             Ok(ttl) => {
                 let until = sent + shown(ttl);
                 if let Some(lease) = engine.reign().lease.as_mut().filter(|lease| lease.id == id) {
@@ -273,7 +273,7 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
                 next = every;
             }
             Err(fault) => {
-                tracing::warn!(%fault, "the lease of the leadership was not renewed, trying again");
+                tracing::warn!(%fault, "cannot renew the leader lease; retrying");
                 pause.wait().await;
                 next = Duration::ZERO;
             }

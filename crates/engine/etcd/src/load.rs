@@ -1,4 +1,4 @@
-//! Reads the state from etcd as it was at one of its revisions: at a start, and when a watch cannot go on from where it was.
+//! Loads the full state at one etcd revision, at startup or when a watch cannot resume.
 
 use std::time::Duration;
 
@@ -171,7 +171,7 @@ pub(crate) async fn gather(
         }
     }
     if count != parts.count || whole.len() != size {
-        let why = format!("{count} of {} pieces are there", parts.count);
+        let why = format!("found {count} of {} chunks", parts.count);
         return Err(foreign(&name, why));
     }
     Ok(whole.freeze())

@@ -1,5 +1,5 @@
-//! The state in memory, as far as it is known here: what etcd holds, in the versioned map that all engines share. Entries are applied
-//! in their order, each once, whether this server wrote them or saw them in a watch. No I/O.
+//! In-memory copy of the state in etcd. Applies local and watched entries in order, exactly once,
+//! without I/O.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use crate::layout::{Head, Parts, Stamp, What};
 
 /// Why etcd may hold less than the mirror, and what helps.
-pub(crate) const SET_BACK: &str = "it was restored from an older backup, or somebody removed Prism's keys; what was written since is gone \
-                                   from it, start again to go on from what it holds";
+pub(crate) const SET_BACK: &str = "it was restored from an older backup or Prism's keys were deleted; newer \
+    writes are lost; restart to continue from the remaining data";
 
 /// Entries of which it is remembered who wrote them.
 const RECENT: usize = 256;
@@ -183,7 +183,7 @@ impl Mirror {
         let (now, new) = (at.head.revision, position.head.revision);
         if position.version < at.version || new < now || position.head.fence < at.head.fence {
             return Err(format!(
-                "etcd holds revision {new} now and held {now} before: {SET_BACK}"
+                "etcd went back from revision {now} to {new}: {SET_BACK}"
             ));
         }
         if position.version == at.version {

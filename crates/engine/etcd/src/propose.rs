@@ -1,5 +1,5 @@
-//! One entry to etcd: a transaction that holds only if the leader is still seated and no other entry came between. It can
-//! therefore be sent again when its answer is lost: it is done once or not at all, and etcd tells which.
+//! Writes one entry in a transaction that requires an unchanged leader and no intervening entry.
+//! This makes it safe to retry after a lost response.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -98,7 +98,7 @@ impl Engine {
         }
         self.depose(
             held.fence,
-            "etcd was not reached until the lease could have ended",
+            "etcd was unreachable and the lease may have expired",
         );
         match unsure {
             None => Err(self.not_ours(Fence(held.fence))),
@@ -111,9 +111,9 @@ impl Engine {
         let leader = done.found(1);
         let seat = leader.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
         let why = match &seat {
-            Some(seat) if seat.writer != self.writer => format!("{} took it", seat.name),
-            Some(_) => "something else wrote beneath its prefix in etcd".to_owned(),
-            None => "its lease ended in etcd".to_owned(),
+            Some(seat) if seat.writer != self.writer => format!("{} took over", seat.name),
+            Some(_) => "another client wrote under Prism's prefix in etcd".to_owned(),
+            None => "its etcd lease expired".to_owned(),
         };
         self.seat.send_replace(seat);
         self.depose(held.fence, &why);
@@ -132,9 +132,9 @@ impl Engine {
             Some(_) => Err(self.not_ours(Fence(held.fence))),
             None => {
                 let seen = if found.is_ok() {
-                    "and its history is gone"
+                    "and its history is no longer available"
                 } else {
-                    "and etcd cannot be asked"
+                    "and etcd is unreachable"
                 };
                 Err(StoreError::Unanswered(format!("etcd: {why}, {seen}")))
             }
@@ -144,7 +144,7 @@ impl Engine {
 
 fn refused(fault: &Fault, body: &Bytes) -> StoreError {
     if fault.kind() == Some(Kind::TooLarge) {
-        tracing::warn!(bytes = body.len(), %fault, "etcd refused a request for its size");
+        tracing::warn!(bytes = body.len(), %fault, "etcd rejected a request as too large");
     }
     unavailable(fault)
 }

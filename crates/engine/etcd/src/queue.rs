@@ -1,5 +1,5 @@
-//! Group commit: everything that waits when etcd has answered becomes the next entry. One entry is under way at a time, so that
-//! what came of it is known before the next is built on it. Called by `store`.
+//! Group commit queue. Only one entry is in flight, so its outcome is known before the next is
+//! built.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -158,7 +158,7 @@ async fn stage(
     let made = result.is_ok();
     send(done, result);
     if made && let Err(error) = engine.unfold(held, Some(changes), garbage).await {
-        tracing::warn!(%error, "a large commit is durable, but not yet in its keys; the next commit or leader goes on with it");
+        tracing::warn!(%error, "a large commit is durable but not yet applied to its keys; the next commit or leader will finish it");
     }
 }
 

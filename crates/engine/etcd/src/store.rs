@@ -1,4 +1,4 @@
-//! Opening and closing a store on etcd, and its face to the rest of Prism.
+//! Opens and closes the etcd store and implements the store interface.
 
 use std::sync::Arc;
 
@@ -77,14 +77,14 @@ fn check(config: &Config) -> Result<(), OpenError> {
     if config.prefix.is_empty() || !config.prefix.ends_with('/') {
         return wrong(
             "the prefix in etcd",
-            "it has to end with a slash, and to be more than nothing",
+            "must be a non-empty name that ends with a slash",
         );
     }
     if config.lease.as_secs() < 2 {
-        return wrong("the lease", "etcd has none shorter than two seconds");
+        return wrong("the lease", "must be at least two seconds");
     }
     if config.request_bytes < 64 * 1024 {
-        return wrong("the bytes of a request", "64 KiB is the least");
+        return wrong("the request size limit", "must be at least 64 KiB");
     }
     Ok(())
 }
@@ -121,7 +121,7 @@ impl EtcdStore {
         self.engine.mirror.table.running()?;
         let (done, answer) = oneshot::channel();
         if self.jobs.send(job(done)).await.is_err() {
-            return Err(StoreError::Stopped("its queue has ended".to_owned()));
+            return Err(StoreError::Stopped("its commit queue is closed".to_owned()));
         }
         match answer.await {
             Ok(result) => result,

@@ -1,4 +1,4 @@
-//! Large commits stopped at each of their steps, which only this crate can do one by one.
+//! Tests that interrupt a large commit at each internal step.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The engine passes the suite of the contract on a real etcd, again when it is opened anew, and so does a server that only follows.
+//! Runs the store conformance suite against a real etcd, including after reopening and on a
+//! follower.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! etcd killed and started again under load: nothing acknowledged is gone, nothing is torn, no commit is done twice.
+//! Kills etcd under load and checks that commits are durable, atomic and never duplicated.
 
 use crate::kit;
 

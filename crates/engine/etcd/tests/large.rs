@@ -1,4 +1,4 @@
-//! Commits and values larger than etcd takes at once: all or nothing, for every reader, whatever stops in the middle.
+//! Tests that oversized commits and values stay atomic when interrupted.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! Who leads: one at a time, fenced, deposed before its lease can have ended, and honest about what became of a write.
+//! Tests leader election, fencing, lease expiry and the reported outcome of writes.
 
 use crate::kit;
 
@@ -30,7 +30,10 @@ async fn of_two_servers_one_leads_and_the_other_says_who() {
     let mut leadership = first.lead().await.unwrap();
     first.commit(leadership.fence, put("a")).await.unwrap();
     let refused = second.lead().await.unwrap_err();
-    assert!(refused.to_string().contains("server one does"), "{refused}");
+    assert!(
+        refused.to_string().contains("leader is server one"),
+        "{refused}"
+    );
     until("the second has heard of the fence", async || {
         second.status().fence == leadership.fence
     })
@@ -79,7 +82,7 @@ async fn a_leader_that_is_cut_off_deposes_itself_before_its_lease_ends_and_is_fe
     );
     let refused = first.commit(leadership.fence, put("b")).await.unwrap_err();
     assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
-    assert!(refused.to_string().contains("not reached"), "{refused}");
+    assert!(refused.to_string().contains("unreachable"), "{refused}");
 
     let after = lead(&second).await;
     second.commit(after.fence, put("c")).await.unwrap();

@@ -1,4 +1,4 @@
-//! What etcd refuses, forgets or does not answer, and what others do to it: in Prism's words, and without harm.
+//! Tests etcd limits, compaction, outages and interference from other clients.
 
 use crate::kit;
 
@@ -301,7 +301,7 @@ async fn what_is_not_ours_is_not_served_and_a_state_that_vanishes_stops_the_stor
     };
     for store in [&store, &follower] {
         let why = within(said(store)).await;
-        assert!(why.contains("removed") && why.contains("backup"), "{why}");
+        assert!(why.contains("deleted") && why.contains("backup"), "{why}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! TLS with certificates on both sides, and users with passwords: what works, and what is refused in which words.
+//! Tests mutual TLS and password authentication with etcd.
 
 use crate::kit;
 
@@ -105,13 +105,13 @@ async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
 
     let said = refused(login(&etcd, "p", "wrong")).await;
     assert!(
-        said.contains("etcd refused") && said.contains("check user and password"),
+        said.contains("etcd refused") && said.contains("user and password"),
         "{said}"
     );
     assert!(!said.contains("wrong"), "a password is never shown: {said}");
     let said = refused(login(&etcd, "other", "right")).await;
     assert!(
-        said.contains("permission denied") && said.contains("beneath the prefix"),
+        said.contains("permission denied") && said.contains("prefix"),
         "{said}"
     );
     let said = refused(etcd.config("p")).await;

@@ -1,4 +1,4 @@
-//! What is to fail in this process, read from the environment once, and how it fails.
+//! Parses the active failpoints from the environment and triggers their actions.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};

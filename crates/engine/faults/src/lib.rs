@@ -1,12 +1,10 @@
-//! Failpoints: named places before and after every step that makes something last, where a test lets a process fail.
+//! Failpoints for injecting failures around durable writes. They are always compiled in and cost
+//! one relaxed load and a branch until [`arm`] enables them. Names must be in [`POINTS`].
 //!
-//! They are always compiled in and cost one relaxed load and a branch until [`arm`] finds `PRISM_FAULTS` in the environment:
-//! `name=action`, or `name=action@N` for the N-th time the place is passed, several joined by `;`. An action is `panic`, `abort`,
-//! `kill` (as `kill -9`) or `eio` (the step answers "input/output error"). `PRISM_FAULTS=list` has `prismd` print all places.
-//!
-//! With `PRISM_FAULTS_SEEN=FILE`, every process that sees the variable notes there which places it passed, and each fault
-//! happens once in all of them together: what is started after it goes on. Every place is in [`POINTS`]; a name that is not
-//! there does not compile.
+//! `PRISM_FAULTS` takes `name=action` or `name=action@N` (the Nth hit), separated by `;`. Actions
+//! are `panic`, `abort`, `kill` and `eio`. `PRISM_FAULTS=list` makes `prismd` list all failpoints.
+//! With `PRISM_FAULTS_SEEN=FILE`, processes log their hits to that file and each fault fires only
+//! once across all of them.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The table and the sources say the same: every failpoint of the table stands in the code, and none stands there twice.
+//! Checks that every listed failpoint appears exactly once in the source.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! The HTTP client for registries, buckets and webhooks: the machine's trusted roots and proxy variables, and no wait without an end.
+//! HTTP client for registries, buckets and webhooks, with system CA certificates, proxy variables
+//! and timeouts.
 
 #![forbid(unsafe_code)]
 
@@ -100,7 +101,7 @@ pub fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
     match bytes.len() as u64 > most {
         true => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("its answer has more than {most} bytes"),
+            format!("the response is larger than {most} bytes"),
         )),
         false => Ok(bytes),
     }
@@ -129,7 +130,7 @@ pub fn success(response: Response) -> io::Result<Response> {
         .collect();
     Err(io::Error::new(
         kind,
-        format!("it answers {status}: {said}")
+        format!("the server returned {status}: {said}")
             .trim_end_matches([':', ' '])
             .to_owned(),
     ))

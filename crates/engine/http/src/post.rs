@@ -1,4 +1,5 @@
-//! A POST to a URL that a user has chosen. Its name is looked up once, and the addresses that were checked are the ones that are called.
+//! POSTs to a user-supplied URL. Resolves the host once and connects only to the checked addresses,
+//! which prevents DNS rebinding.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -42,7 +43,9 @@ impl Destination {
         let addresses = url.socket_addrs(|| None).unwrap_or_default();
         let mut ips = addresses.iter().map(|address| address.ip().to_canonical());
         match !allow_private && ips.any(is_internal) {
-            true => Err("its host has a private address, or is the server itself".to_owned()),
+            true => {
+                Err("the host resolves to a private address or to the server itself".to_owned())
+            }
             false => Ok(Self { url, addresses }),
         }
     }

@@ -1,4 +1,5 @@
-//! TLS on both sides of a connection that gets a credential. The authority is one job's or sandbox's own, and only that trusts it.
+//! TLS interception for credential injection. Each job or sandbox has its own certificate
+//! authority, which nothing else trusts.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The run's name server. Addresses are looked up as the host does it, with its `/etc/hosts` and search domains.
+//! DNS server for a sandbox. Uses the host's resolver, including `/etc/hosts` and search domains.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! HTTP/1 between a run and one server: each request is checked for its host, and gets that host's credentials.
+//! HTTP/1 proxy that checks each request's host and injects that host's credentials.
 
 use std::error::Error;
 use std::io;

@@ -1,4 +1,5 @@
-//! A connection that is allowed by a name: one address may serve many, so it is read which one TLS or HTTP asks for.
+//! Checks the TLS server name or HTTP host of connections allowed by name, because one address can
+//! serve many hosts.
 
 use std::io::Cursor;
 

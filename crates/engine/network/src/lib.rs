@@ -1,5 +1,5 @@
-//! The network of a run that has one. Its namespace has no link to the host's: a relay, one small process beside the run, reads its packets
-//! from a TUN device, and makes those connections itself that the run's rules allow.
+//! User-space networking for sandboxes. The sandbox's namespace has no link to the host: a relay
+//! process reads packets from a TUN device and opens the connections that the policy allows.
 
 #![forbid(unsafe_code)]
 

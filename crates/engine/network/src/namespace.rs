@@ -1,4 +1,4 @@
-//! The run's side: its interface, addresses and routes, and sockets that are made in there.
+//! Sets up the interface, addresses, routes and sockets in the sandbox's network namespace.
 
 use std::fs::File;
 use std::io;
@@ -97,7 +97,7 @@ impl Inside {
 fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
     let device = prism_sys::tun::open(INTERFACE).map_err(|e| {
-        io::Error::other(format!("/dev/net/tun: {e}; distributions have it with mode 0666, and a container gets it with --device /dev/net/tun"))
+        io::Error::other(format!("/dev/net/tun: {e}; the device must exist with mode 0666 (in a container, add --device /dev/net/tun)"))
     })?;
     let netlink = rustix::net::socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
     let index = rustix::net::netdevice::name_to_index(&netlink, INTERFACE)?.to_ne_bytes();

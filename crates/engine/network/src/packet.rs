@@ -1,4 +1,4 @@
-//! Packets from the run and to it.
+//! Reads and writes IP packets on the TUN device.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -1,4 +1,4 @@
-//! Which connections are made.
+//! Decides which connections a sandbox may open.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -117,7 +117,7 @@ impl Policy {
             self.note_refused(format!("{known_as}{to}"));
         } else if !is_listed && (is_private(address) || is_local(address)) {
             self.note_refused(format!(
-                "{known_as}{to} (a private or local address has to be listed itself)"
+                "{known_as}{to} (a private or local address must be listed explicitly)"
             ));
         } else {
             return Some(Route { to, is_open, names });

@@ -1,5 +1,5 @@
-//! The life of a relay. Its standard input listens for the run's first process, which sends its namespace and a descriptor of itself, and is
-//! answered with a line: empty, or why it has no network. The relay ends with that process.
+//! The relay process. Standard input is a listening socket on which the sandbox's init sends its
+//! namespace and pidfd. The relay replies with an empty line or an error, and exits with init.
 
 use std::cell::RefCell;
 use std::io::{self, Write};
@@ -112,7 +112,7 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> Fallible<(Rc<Relay>
         ports.push((
             bind(*outside)
                 .await
-                .map_err(|e| format!("publish: {outside} of its node: {e}"))?,
+                .map_err(|e| format!("publish: cannot listen on {outside} on the node: {e}"))?,
             *inside,
         ));
     }

@@ -1,4 +1,5 @@
-//! What the relays of a job or sandbox are told, in a folder that only the node's account reads.
+//! Relay settings for a job or sandbox, stored in a directory that only the node's account can
+//! read.
 
 use std::fs;
 use std::io;

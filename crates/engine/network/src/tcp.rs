@@ -1,5 +1,6 @@
-//! Connections, without a TCP of our own: the run's segments are sent back into its namespace with other addresses, to a listener of the
-//! relay, and the kernel is both ends. The first one is held until the real server has accepted, so `connect` fails as it would outside.
+//! Relays TCP without a user-space stack by rewriting segments to reach a listener inside the
+//! namespace. The SYN is held until the real server accepts, so `connect` fails as it would on the
+//! host.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Datagrams: questions to the name server, and a socket on the host for each pair of ends.
+//! Handles DNS queries and relays other UDP traffic through one host socket per flow.
 
 use std::collections::HashMap;
 use std::io;

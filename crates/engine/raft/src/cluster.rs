@@ -1,5 +1,5 @@
-//! Several servers: who they are, who leads, and how the configuration is changed, one step at a time. That configuration is the
-//! truth about who votes; whoever calls here decides who should.
+//! Raft leadership and single-step membership changes. The Raft configuration records the voters;
+//! the caller chooses them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -150,15 +150,15 @@ pub(crate) async fn confirm(store: &RaftStore, fence: Fence) -> Result<(), Store
         let asked = store.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
         asked.map_err(|why| StoreError::NotLeader {
             leader: match why.forward_to_leader().and_then(|to| to.leader_id) {
-                Some(id) => format!("server {id} does"),
-                None => "no majority confirms that it does".to_owned(),
+                Some(id) => format!("the leader is server {id}"),
+                None => "a majority did not confirm its leadership".to_owned(),
             },
         })?;
     }
     let latest = store.status_now();
     if latest.fence != fence || !latest.leader {
         return Err(StoreError::NotLeader {
-            leader: "another leadership was granted".to_owned(),
+            leader: "a new leadership term has started".to_owned(),
         });
     }
     Ok(())
@@ -171,12 +171,12 @@ async fn made(change: impl Future<Output = Written>) -> Result<(), StoreError> {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
             Err(StoreError::NotLeader {
-                leader: format!("{:?} does", to.leader_id),
+                leader: format!("the leader is {:?}", to.leader_id),
             })
         }
         Ok(Err(other)) => Err(StoreError::Unanswered(other.to_string())),
         Err(_) => Err(StoreError::Unanswered(
-            "a change of the configuration takes too long".to_owned(),
+            "the membership change timed out".to_owned(),
         )),
     }
 }
@@ -271,7 +271,9 @@ impl RaftStore {
             let _gone = standing.wait_for(|s| s.settled || !s.leading).await;
         };
         if tokio::time::timeout(TRANSFER, settled).await.is_err() {
-            tracing::warn!("the configuration is still being changed; who leads next finishes it");
+            tracing::warn!(
+                "a membership change is still in progress; the next leader will finish it"
+            );
         }
     }
 
@@ -300,15 +302,13 @@ impl RaftStore {
     pub fn hand_over_to(&self, number: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(why) = self.raft.trigger().transfer_leader(number).await {
-                tracing::warn!(%why, "the leadership could not be handed over");
+                tracing::warn!(%why, "leadership transfer failed");
                 return;
             }
             let mut standing = self.standing();
             let taken = standing.wait_for(|s| !s.leading);
             if tokio::time::timeout(TRANSFER, taken).await.is_err() {
-                tracing::warn!(
-                    "no other server has taken the leadership in time; an election will follow"
-                );
+                tracing::warn!("leadership transfer timed out; an election will follow");
             }
         })
     }

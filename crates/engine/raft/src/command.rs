@@ -1,5 +1,5 @@
-//! What a log entry can ask of the state machine, and its answer. Serialized into the log: a change here is a change
-//! of the format on disk, see `log::frame::BODY_VERSION`.
+//! State machine commands and responses. Commands are serialized into the log, so changing them
+//! changes the disk format (see `log::frame::BODY_VERSION`).
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How to open a store. Plain values; made by the node from its own configuration.
+//! Configuration of the Raft store.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Why a store does not open. Every message names the file, and says what to do.
+//! Errors from opening the Raft store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,8 +19,8 @@ pub enum OpenError {
     },
     /// A file does not hold what was written to it.
     #[error(
-        "{} is damaged at offset {offset}: {why}; the store was not opened, so that no wrong data is served; \
-         restore the directory from a backup, or remove it to start empty",
+        "{} is damaged at offset {offset}: {why}; the store was not opened; restore \
+         the directory from a backup, or remove it to start empty",
         path.display()
     )]
     Corrupt {
@@ -33,7 +33,7 @@ pub enum OpenError {
     },
     /// The directory was written by a newer version.
     #[error(
-        "{} says format {found}, but this version reads up to {known}; use the version that wrote it",
+        "{} has format {found}, but this version reads up to {known}; use the version that wrote it",
         path.display()
     )]
     Newer {

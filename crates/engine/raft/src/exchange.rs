@@ -1,5 +1,5 @@
-//! What servers say to each other, and how it is put on a stream: a greeting, then questions and answers in turn, each with its
-//! length before it. Who may speak here is decided by whoever made the stream; here only what is meant for another server is refused.
+//! Raft wire protocol: a handshake, then length-prefixed requests and responses. The transport
+//! authenticates peers; this layer only rejects traffic meant for another server.
 
 use std::io;
 
@@ -87,7 +87,7 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let length = bytes.len() - 4;
     if length > MOST {
         return Err(invalid(format!(
-            "a message of {length} bytes, at most {MOST}"
+            "a message of {length} bytes exceeds the limit of {MOST}"
         )));
     }
     let length = u32::try_from(length).map_err(|_| invalid("a message is too long"))?;
@@ -118,7 +118,7 @@ where
     let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
     if length > MOST {
         return Err(invalid(format!(
-            "a message of {length} bytes, at most {MOST}"
+            "a message of {length} bytes exceeds the limit of {MOST}"
         )));
     }
     let mut body = Vec::with_capacity(length.min(STEP));
@@ -134,7 +134,7 @@ where
     if rest.is_empty() {
         Ok(message)
     } else {
-        Err(invalid("something follows the message"))
+        Err(invalid("unexpected data after the message"))
     }
 }
 

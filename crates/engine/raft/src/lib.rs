@@ -1,17 +1,9 @@
-//! The embedded store engine: consensus from the openraft library, state in memory, log and snapshots on local disk.
+//! Embedded store backend built on openraft, with state in memory and the log and snapshots on
+//! disk.
 //!
-//! One server is a cluster of one voter; nothing else is special about it. Others are told to it by [`RaftStore::add`] and the like
-//! (`cluster`), reached through the [`Dial`] it was given (`network`), and answered by [`RaftStore::serve`] (`serve`). What happens to
-//! a commit:
-//!
-//! 1. [`RaftStore`] puts it in a bounded queue. One task takes everything that waits there and proposes it as *one*
-//!    log entry (`queue`), so that any number of callers share a write and a sync.
-//! 2. The Raft core hands the entry to the log thread (`log`), which writes and syncs it, then reports back.
-//! 3. The state machine (`machine`) applies it to the shared table of `prism-store`, batch by batch, each under its
-//!    own fence, and answers every caller.
-//!
-//! What is on disk is described in `disk` (small files) and `log` (segments) and `snapshot`. A failed write or sync
-//! ends the process: see `disk::fatal`. No openraft type leaves this crate.
+//! [`RaftStore`] batches commits into one log entry to share a sync, then applies each under its
+//! own fencing token. A single server is a cluster with one voter. A failed write or sync exits the
+//! process. No openraft type is exposed.
 
 mod cluster;
 mod command;

@@ -1,5 +1,4 @@
-//! The state machine: applies committed entries to the shared table, in order, and answers whoever proposed them.
-//! Deterministic: the same entries give the same table on every server. Called by consensus only.
+//! Deterministic state machine that applies committed entries to the shared table in order.
 
 use std::io;
 use std::sync::Arc;

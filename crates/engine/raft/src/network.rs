@@ -1,5 +1,5 @@
-//! The way to other servers. Each network instance has a task with a stream of its own, which is made when it is needed and made anew
-//! after a failure: a caller that gives up early, as heartbeats do, does not take the stream with it.
+//! Outgoing Raft connections. A separate task owns each stream and reconnects on demand, so a
+//! cancelled call such as a heartbeat does not close it.
 
 use std::future::Future;
 use std::io;
@@ -131,7 +131,7 @@ async fn ask(
     let open = match stream {
         Some(open) => open,
         None => {
-            let made = within(DIAL, "no stream in time", async {
+            let made = within(DIAL, "timed out connecting", async {
                 let mut made = dial.dial(hello.to, address).await?;
                 exchange::send(&mut made, &exchange::encode(&hello)?).await?;
                 Ok(made)
@@ -139,7 +139,7 @@ async fn ask(
             stream.insert(made.await?)
         }
     };
-    within(call.patience, "no answer in time", async {
+    within(call.patience, "timed out waiting for a response", async {
         exchange::send(open, &call.message).await?;
         exchange::receive(open).await
     })
@@ -148,7 +148,7 @@ async fn ask(
 
 impl Way {
     async fn call(&self, question: &Question) -> io::Result<Answer> {
-        let gone = || io::Error::other("this server has no way to others");
+        let gone = || io::Error::other("this server has no transport to other servers");
         let (answer, waits) = oneshot::channel();
         let message = exchange::encode(question)?;
         let patience = match question {
@@ -173,7 +173,9 @@ impl Way {
     ) -> Result<T, RPCError<Types>> {
         match tokio::time::timeout(limit, self.call(&question)).await {
             Ok(Ok(answer)) => pick(answer).ok_or_else(|| {
-                RPCError::Network(NetworkError::from_string("an answer to something else"))
+                RPCError::Network(NetworkError::from_string(
+                    "the response does not match the request",
+                ))
             }),
             Ok(Err(why)) => Err(Unreachable::from_string(why).into()),
             Err(_) => Err(Timeout {
@@ -212,7 +214,11 @@ impl Way {
             match asked.map_err(unsent)? {
                 Answer::More if !last => offset += count,
                 Answer::Snapshot(answer) => return Ok(answer),
-                _ => return Err(unsent(io::Error::other("an answer to something else"))),
+                _ => {
+                    return Err(unsent(io::Error::other(
+                        "the response does not match the request",
+                    )));
+                }
             }
         }
     }

@@ -1,5 +1,4 @@
-//! What the store needs of the outside to speak with other servers: streams to them. Who is at the other end is proven by whoever
-//! makes the stream, before it is given here.
+//! Transport interface for reaching other servers. Implementations must authenticate the peer.
 
 use std::fmt;
 use std::io;

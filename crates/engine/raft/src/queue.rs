@@ -1,5 +1,4 @@
-//! Group commit: everything that waits when the log is ready for more becomes one entry. Many callers, one write, one
-//! sync. Called by `store`; proposes to consensus; the state machine's answer goes straight to each caller.
+//! Group commit queue: pending commits share one log entry, write and sync.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -122,7 +121,7 @@ fn not_written(error: &ClientWriteError<Types>) -> StoreError {
     match error {
         ClientWriteError::ForwardToLeader(to) => StoreError::NotLeader {
             leader: match to.leader_id {
-                Some(id) => format!("server {id} does"),
+                Some(id) => format!("the leader is server {id}"),
                 None => "no leader is known".to_owned(),
             },
         },
@@ -149,7 +148,7 @@ impl Callers {
                 send(done, result.map_err(|no| no.into_error(Fence(0), to)));
             }
             (callers, answer) => {
-                let why = format!("an entry was answered with {answer:?}");
+                let why = format!("unexpected response to a log entry: {answer:?}");
                 callers.refuse(&StoreError::Unanswered(why));
             }
         }

@@ -1,4 +1,4 @@
-//! The types that consensus is instantiated with. Private to the crate.
+//! Type configuration for openraft.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
-//! Lost quorum: what is left on one server whose store is stopped, and making that server the only voter with it.
-//!
-//! Nothing here runs consensus. All entries of the log are read, those included that were never known to be committed: after the
-//! recovery they are. What the other servers have committed without this one is not here, and stays lost.
+//! Recovers from lost quorum by making a stopped server the only voter. Every entry in its log
+//! becomes committed; entries that it never received are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The other end of `network`: answers what another server asks on a stream.
+//! Handles incoming Raft requests from other servers.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -46,7 +46,7 @@ pub(crate) async fn serve(here: Here<'_>, mut stream: impl Pipe) -> io::Result<(
     let hello: Hello = exchange::receive(&mut stream).await?;
     let wrong = if hello.to != me {
         Some(format!(
-            "this is server {me}, and server {} was meant",
+            "this is server {me}, but the request is for server {}",
             hello.to
         ))
     } else if !(OLDEST..=VERSION).contains(&hello.version) {
@@ -55,7 +55,7 @@ pub(crate) async fn serve(here: Here<'_>, mut stream: impl Pipe) -> io::Result<(
             oldest => format!("v{oldest}–v{VERSION}"),
         };
         Some(format!(
-            "server {} speaks v{}, cluster needs {needs}; bring the older one within one version of the other",
+            "server {} uses protocol v{}, but the cluster needs {needs}; upgrade the older server to within one version of the newer one",
             hello.from, hello.version
         ))
     } else {
@@ -125,7 +125,7 @@ async fn take(
         *incoming = Some(begin(dir)?);
     }
     let Some(open) = incoming.as_mut().filter(|open| open.size == piece.offset) else {
-        return Err(io::Error::other("a part of a snapshot out of turn"));
+        return Err(io::Error::other("received a snapshot chunk out of order"));
     };
     // A small write into the page cache; the whole is checked and made durable when it is installed.
     open.file.write_all(&piece.bytes)?;

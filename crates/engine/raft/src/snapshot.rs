@@ -1,5 +1,5 @@
-//! The snapshot file: the whole state up to one entry, in checked blocks, replaced as a whole. Written in pages of the
-//! pinned revision, so that neither writers nor memory feel it.
+//! The snapshot file: checksummed blocks, replaced atomically. It is written page by page from a
+//! pinned revision to bound memory use and avoid blocking writers.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -152,7 +152,7 @@ impl Snapshots {
     }
 
     fn write(&self, head: &Head, pin: &SnapshotPin) -> io::Result<()> {
-        let _vital = Vital("the writer of snapshots");
+        let _vital = Vital("the snapshot writer");
         let mut state = self.state();
         if state.closed {
             return Err(io::Error::other("the store is closing"));
@@ -249,7 +249,7 @@ impl Blocks<'_> {
             return Err(self.corrupt("the checksum of a block does not match"));
         }
         let block = postcard::from_bytes(&body)
-            .map_err(|error| self.corrupt(&format!("a block does not decode ({error})")))?;
+            .map_err(|error| self.corrupt(&format!("cannot decode a block ({error})")))?;
         self.at += 12 + len;
         Ok(block)
     }
@@ -265,7 +265,7 @@ fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
     };
     let header = blocks.bytes(FILE_HEADER)?;
     if header[..8] != *MAGIC {
-        return Err(blocks.corrupt("it does not begin as a snapshot does"));
+        return Err(blocks.corrupt("it is not a snapshot file"));
     }
     let version = header[8..]
         .iter()
@@ -279,11 +279,11 @@ fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
         });
     }
     if version != u64::from(VERSION) {
-        return Err(blocks.corrupt("its version is not one this program knows"));
+        return Err(blocks.corrupt("its version is not supported"));
     }
     blocks.at = FILE_HEADER as u64;
     let Block::Head(head) = blocks.block()? else {
-        return Err(blocks.corrupt("its first block is not the head"));
+        return Err(blocks.corrupt("its first block is not a header"));
     };
     let mut table = Table::restored(window, head.revision, head.fence);
     let mut count = 0;
@@ -296,7 +296,7 @@ fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
                 }
             }
             Block::End { items } if items == count && blocks.at == size => break,
-            _ => return Err(blocks.corrupt("its end is not where it should be")),
+            _ => return Err(blocks.corrupt("its end marker is missing or misplaced")),
         }
     }
     Ok(Loaded {

@@ -1,4 +1,4 @@
-//! Opening and closing a store, and its face to the rest of Prism.
+//! Opens and closes the Raft store and implements the store interface.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -213,7 +213,7 @@ impl RaftStore {
         let (done, answer) = oneshot::channel();
         if self.jobs.send(job(done)).await.is_err() {
             self.table.running()?;
-            return Err(StoreError::Stopped("its queue has ended".to_owned()));
+            return Err(StoreError::Stopped("its commit queue is closed".to_owned()));
         }
         match answer.await {
             Ok(result) => result,

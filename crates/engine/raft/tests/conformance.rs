@@ -1,4 +1,4 @@
-//! The engine passes the suite of the contract, and again after every case when it is opened anew.
+//! Runs the store conformance suite, reopening the store after each case.
 
 use std::path::Path;
 use std::sync::Arc;

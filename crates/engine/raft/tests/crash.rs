@@ -1,5 +1,4 @@
-//! Kills a process that writes with many callers, twenty times, and checks after each that nothing acknowledged is
-//! gone, nothing is torn, and every batch is there as a whole or not at all.
+//! Repeatedly kills a process during concurrent writes and checks durability and atomicity.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

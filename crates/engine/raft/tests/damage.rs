@@ -1,5 +1,5 @@
-//! Damages every file of a store in many places: it opens with everything that was acknowledged, or it is refused with
-//! the file and the offset named. It never shows anything else.
+//! Corrupts each store file and checks that opening either recovers all acknowledged data or
+//! reports the file and offset.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Opening: one process at a time, versions, servers, snapshots and the log they replace.
+//! Tests locking, format versions, server IDs and snapshot recovery when opening a store.
 
 use std::fs;
 use std::path::Path;

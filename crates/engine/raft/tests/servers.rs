@@ -1,4 +1,4 @@
-//! Several servers in one process, with pipes between them that can be cut.
+//! Tests a multi-server cluster in one process, including network partitions.
 
 use crate::net;
 
@@ -318,10 +318,7 @@ async fn a_stream_that_is_meant_for_another_server_is_refused() {
         .await
         .unwrap();
     let why = served.await.unwrap().unwrap_err().to_string();
-    assert!(
-        why.contains("server 2 speaks v9, cluster needs v1"),
-        "{why}"
-    );
+    assert!(why.contains("v9, but the cluster needs v1"), "{why}");
     // Lengths that are too great, and the end within a message.
     for bytes in [&[255u8, 255, 255, 255][..], &[9, 0, 0, 0, 1], &[]] {
         let (mut near, far) = tokio::io::duplex(1 << 16);

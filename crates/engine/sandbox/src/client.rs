@@ -1,7 +1,5 @@
-//! The daemon's end: a [`Runtime`] whose every call is a message to the supervisor of a directory.
-//!
-//! One thread reads what the supervisor tells and hands events to the sink. If the supervisor goes away uncalled, that thread
-//! starts a new one and tells of it with [`RunEvent::Restarted`].
+//! Implements [`Runtime`] by sending messages to the supervisor. A reader thread forwards events;
+//! if the supervisor dies, it starts a new one and emits [`RunEvent::Restarted`].
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -193,7 +191,7 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
     if still_runs(dir) {
         let (old, data) = (old.display(), dir.parent().unwrap_or(dir).display());
         return Err(RuntimeError::Unsupported(format!(
-            "its data was moved while work that it started at {old} goes on: move it back, or end that work with `prismd end --data-dir={data}`"
+            "the data directory was moved while work started from {old} is still running: move it back, or stop that work with `prismd end --data-dir={data}`"
         )));
     }
     if let Ok(Ok(mut connected)) = greet(socket) {
@@ -206,7 +204,9 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    Err(unavailable("the one of the old place does not end"))
+    Err(unavailable(
+        "the supervisor of the previous data directory did not exit",
+    ))
 }
 
 fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
@@ -218,7 +218,7 @@ fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
         return Ok(Err(why));
     }
     let Reply::Hello { life, lost } = wire::read_frame(&mut socket)? else {
-        return Err(io::Error::other("it did not say hello"));
+        return Err(io::Error::other("the supervisor did not send a handshake"));
     };
     socket.set_read_timeout(None)?;
     Ok(Ok(Connected { socket, life, lost }))
@@ -330,11 +330,11 @@ impl Shared {
 
     fn send(&self, request: &Request) -> Result<(), RuntimeError> {
         let bytes = wire::frame(request, Vec::new())
-            .map_err(|e| RuntimeError::Invalid(format!("the request: {e}")))?;
+            .map_err(|e| RuntimeError::Invalid(format!("cannot encode the request: {e}")))?;
         let mut writer = self.writer();
         let socket = writer
             .as_mut()
-            .ok_or_else(|| unavailable("it is being started again; try again in a moment"))?;
+            .ok_or_else(|| unavailable("it is restarting; try again in a moment"))?;
         socket.write_all(&bytes).map_err(|e| {
             // Half a frame may be out: nothing more may follow it.
             *writer = None;
@@ -409,7 +409,7 @@ impl Shared {
 
 /// What only a mismatch of versions could bring about.
 fn unexpected(answer: &Answer) -> RuntimeError {
-    unavailable(format_args!("an unexpected answer: {answer:?}"))
+    unavailable(format_args!("unexpected response: {answer:?}"))
 }
 
 impl Runtime for ProcessRuntime {
@@ -421,7 +421,8 @@ impl Runtime for ProcessRuntime {
                 name: "supervisor".into(),
                 works: false,
                 found: e.to_string(),
-                lost: "nothing can run until it answers; it is started again by itself".into(),
+                lost: "nothing can run until the supervisor responds; it restarts automatically"
+                    .into(),
                 required: true,
             }],
         }

@@ -1,4 +1,4 @@
-//! Whether this is a container, and what goes with it.
+//! Detects whether Prism is running in a container.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What a copy of the data has lost of sandboxes' files. For each kind of loss one file in the supervisor's directory stands for them all.
+//! Uses marker files to detect metadata lost when the data directory was copied.
 
 use std::fs;
 use std::io;
@@ -12,7 +12,7 @@ use rustix::fs::{XattrFlags, getxattr, setxattr};
 pub fn owners_lost(home: &Path) -> Option<Capability> {
     let file = home.join("owners");
     let found = witness(&file, || std::os::unix::fs::chown(&file, Some(1), None))?;
-    let what = "in earlier sandboxes the files of other users are root's now, or missing";
+    let what = "in existing sandboxes, files of other users are now owned by root or missing";
     (found.uid() == 0).then(|| lost("owners", what, &file))
 }
 
@@ -24,8 +24,7 @@ pub fn attributes_lost(home: &Path, is_root: bool) -> Option<Capability> {
     witness(&file, || {
         Ok(setxattr(&file, &name, b"1", XattrFlags::empty())?)
     })?;
-    let what =
-        "in earlier sandboxes, what was removed with a folder of their image may be there again";
+    let what = "in existing sandboxes, files in deleted image directories may reappear";
     getxattr(&file, &name, &mut [0; 1])
         .is_err()
         .then(|| lost("attributes", what, &file))
@@ -42,9 +41,11 @@ pub fn powers_changed(home: &Path, is_root: bool) -> Option<Capability> {
     file.exists().then(|| Capability {
         name: "same-powers".into(),
         works: false,
-        found: format!("an earlier server of this data {had} root's powers to mount (SYS_ADMIN and NET_ADMIN)"),
+        found: format!("a previous server using this data directory {had} mount privileges (SYS_ADMIN and NET_ADMIN)"),
         lost: format!(
-            "in its sandboxes, what was removed with a folder of their image is there again: start it as before, and take snapshots to go on from, or if none is needed, remove {}",
+            "in that server's sandboxes, files in deleted image directories reappear: \
+             start the server with its previous privileges and snapshot them, or remove \
+             {} if you do not need them",
             file.display()
         ),
         required: false,
@@ -69,9 +70,9 @@ fn lost(kind: &str, what: &str, file: &Path) -> Capability {
     Capability {
         name: format!("same-{kind}"),
         works: false,
-        found: format!("the data was copied or handed over without its {kind}"),
+        found: format!("the data directory was copied or transferred without its {kind}"),
         lost: format!(
-            "{what}: copy the data again as root (cp -a, or rsync -aHX), or if none is needed, remove {}",
+            "{what}: copy the data again as root (cp -a, or rsync -aHX), or remove {} if you do not need these sandboxes",
             file.display()
         ),
         required: false,

@@ -1,5 +1,5 @@
-//! `/etc` in a sandbox that runs the host's programs: what these need to start, to name users and to check certificates; never accounts
-//! or keys of the host.
+//! Builds a minimal `/etc` for sandboxes that use host programs. Never includes the host's accounts
+//! or keys.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! What a person can do where no sandbox can be made, by what kind of place this seems to be.
+//! Suggests fixes for sandbox failures based on the host environment.
 
 use std::path::Path;
 
@@ -9,66 +9,80 @@ use crate::container::in_container;
 /// Where a command for a task's processes or files is to be given.
 pub fn where_it_ran() -> &'static str {
     match in_container() {
-        true => "in the container that it ran in",
-        false => "on the machine that it ran on",
+        true => "in the container where it ran",
+        false => "on the node where it ran",
     }
 }
 
 /// What is lost where a sandbox cannot have its files on disk.
-pub const NO_DISK: &str = "no sandboxes that live on, and no tasks with `resources.disk`; an overlay cannot lie on every file system: in a \
-                           container mount a volume that this account may write (docker run -v, or an emptyDir) at the data directory, or name one: with PRISM_DATA_DIR for a server, with XDG_STATE_HOME for `prismctl run` too";
+pub const NO_DISK: &str = "long-lived sandboxes and tasks with `resources.disk` need a data directory \
+    that supports overlayfs: in a container, mount a writable volume there \
+    (docker run -v, or an emptyDir), or choose another directory with \
+    PRISM_DATA_DIR (server only) or XDG_STATE_HOME (also `prismctl run`)";
 
 /// What to do where a sandbox is made, and finds no programs.
-pub const NO_TOOLS: &str = "sandboxes see the programs of this machine or image, and are tried with sh, grep and coreutils: install these, or \
-                            begin the image with one that has them, such as debian:stable-slim";
+pub const NO_TOOLS: &str = "the sandbox check needs sh, grep and coreutils on this host or container \
+    image: install them, or use a base image that has them, such as \
+    debian:stable-slim";
 
 /// What to do where a sandbox is made, and its program cannot work with files.
-pub const NO_FILES: &str = "a sandbox is made, but cannot use its files: keep the data in a plain folder of a local file system (XDG_STATE_HOME, prismd --data-dir)";
+pub const NO_FILES: &str = "sandboxes start but cannot use their files: put the data directory on a regular local file system (XDG_STATE_HOME, prismd --data-dir)";
 
-const CONTAINER: &str = "no sandbox can be made; allow this container to make them: docker run --security-opt seccomp=unconfined \
-                         --security-opt apparmor=unconfined --security-opt systempaths=unconfined, in a pod's securityContext \
-                         `seccompProfile: {type: Unconfined}` and `appArmorProfile: {type: Unconfined}`; or \
-                         run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
+const CONTAINER: &str = "cannot create sandboxes; allow them in this container with docker run \
+    --security-opt seccomp=unconfined --security-opt apparmor=unconfined \
+    --security-opt systempaths=unconfined, or set `seccompProfile: {type: \
+    Unconfined}` and `appArmorProfile: {type: Unconfined}` in the pod's \
+    securityContext; alternatively, run unsandboxed with `prismctl run`, or \
+    with `isolation: none` on a server started with --allow-plain";
 
-const UNFILTERED: &str = "no sandbox can be made, though this container has no filter of system calls: it may need docker run \
-                          --security-opt apparmor=unconfined (`appArmorProfile: {type: Unconfined}`), or it is a chroot, as of buildah --isolation chroot; or \
-                          run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
+const UNFILTERED: &str = "cannot create sandboxes, although this container has no seccomp filter: it \
+    may need docker run --security-opt apparmor=unconfined (`appArmorProfile: \
+    {type: Unconfined}`), or it may be a chroot (buildah --isolation chroot); \
+    alternatively, run unsandboxed with `prismctl run`, or with `isolation: \
+    none` on a server started with --allow-plain";
 
-const APPARMOR: &str = "no sandbox can be made; this distribution lets only programs with an AppArmor profile make user namespaces: install the \
-                        prism package, which brings one, or allow all: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0";
+const APPARMOR: &str = "cannot create sandboxes; this distribution requires an AppArmor profile to \
+    create user namespaces: install the prism package, which includes one, or \
+    lift the restriction: sudo sysctl \
+    kernel.apparmor_restrict_unprivileged_userns=0";
 
-const USERNS: &str = "no sandbox can be made by an ordinary account; allow user namespaces: sudo sysctl kernel.unprivileged_userns_clone=1";
+const USERNS: &str = "cannot create sandboxes as a non-root user; allow user namespaces: sudo sysctl kernel.unprivileged_userns_clone=1";
 
-const OLD: &str = "no sandbox can be made by an ordinary account before Linux 5.11; run it as root, or plain processes: `prismctl run` does, and \
-                   a server with --allow-plain for jobs with `isolation: none`";
+const OLD: &str = "cannot create sandboxes as a non-root user before Linux 5.11; run Prism as \
+    root; alternatively, run unsandboxed with `prismctl run`, or with \
+    `isolation: none` on a server started with --allow-plain";
 
-const NONE: &str = "no sandbox can be made; this machine allows no user namespaces, as some guides to hardening ask for: sudo sysctl \
-                    user.max_user_namespaces=15000 (for a container, on its host), or run plain processes: `prismctl run` does, and a server with --allow-plain for jobs with \
-                    `isolation: none`";
+const NONE: &str = "cannot create sandboxes; user namespaces are disabled: run sudo sysctl \
+    user.max_user_namespaces=15000 (for a container, on its host); \
+    alternatively, run unsandboxed with `prismctl run`, or with `isolation: \
+    none` on a server started with --allow-plain";
 
-const CHROOT: &str = "no sandbox can be made; this is a chroot, where the kernel allows no user namespaces: start Prism outside of it, or enter the \
-                      directory as containers do, by pivot_root (systemd-nspawn -D DIR); or run plain processes: `prismctl run` does, and a server \
-                      with --allow-plain for jobs with `isolation: none`";
+const CHROOT: &str = "cannot create sandboxes; the kernel does not allow user namespaces in a \
+    chroot: start Prism outside it, or enter the directory with pivot_root \
+    (systemd-nspawn -D DIR); alternatively, run unsandboxed with `prismctl \
+    run`, or with `isolation: none` on a server started with --allow-plain";
 
 /// Why there are no sandboxes where the data is in a home whose key is in the keyring of the login.
-pub const NO_KEY: &str =
-    "its data is encrypted with a key of this login (fscrypt v1), which sandboxes are not given";
+pub const NO_KEY: &str = "the data directory is encrypted with a login session key (fscrypt v1) that sandboxes cannot access";
 
 /// What to do then.
-pub const NO_KEY_ADVICE: &str = "no sandbox can be made; keep the data (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or move to fscrypt v2";
+pub const NO_KEY_ADVICE: &str = "cannot create sandboxes; move the data directory (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or switch to fscrypt v2";
 
 /// What to do where no program may be run in the data directory.
 pub const ELSEWHERE: &str =
-    "mount it with exec, or keep the data elsewhere (XDG_STATE_HOME, prismd --data-dir)";
+    "mount it with exec, or move the data directory (XDG_STATE_HOME, prismd --data-dir)";
 
-const FILTER: &str = "no sandbox can be made; this process has a filter of system calls (seccomp), as a container, a Flatpak or a service with \
-                      RestrictNamespaces=, ProtectHostname= or SystemCallFilter= has: lift it, or run plain processes: `prismctl run` does, and a server with \
-                      --allow-plain for jobs with `isolation: none`";
+const FILTER: &str = "cannot create sandboxes; this process has a seccomp filter, typically from \
+    a container, Flatpak or a service with RestrictNamespaces=, \
+    ProtectHostname= or SystemCallFilter=: remove the filter; alternatively, \
+    run unsandboxed with `prismctl run`, or with `isolation: none` on a server \
+    started with --allow-plain";
 
-const EMULATED: &str = "no sandbox can be made under an emulator of another processor: build Prism or its image for this machine's, or run \
-                        plain processes: `prismctl run` does, and a server with --allow-plain for jobs with `isolation: none`";
+const EMULATED: &str = "cannot create sandboxes under a CPU emulator: build Prism or its image for \
+    this host's architecture; alternatively, run unsandboxed with `prismctl \
+    run`, or with `isolation: none` on a server started with --allow-plain";
 
-const OTHER: &str = "no sandbox can be made; what is missing below says why";
+const OTHER: &str = "cannot create sandboxes; see the failed checks below";
 
 /// What is lost without any sandbox, and what would help.
 pub fn no_sandbox() -> String {
@@ -79,7 +93,7 @@ pub fn no_sandbox() -> String {
     let user = !rustix::process::getuid().is_root() || !is_first_namespace();
     if let Some(setting) = forbidden_namespace() {
         return format!(
-            "no sandbox can be made; this machine allows no such namespace, as some guides to hardening ask for: sudo sysctl {setting}=15000"
+            "cannot create sandboxes; a required namespace type is disabled: sudo sysctl {setting}=15000"
         );
     }
     let hint = if prism_sys::process::is_emulated() {
@@ -116,22 +130,27 @@ pub fn no_groups() -> &'static str {
     let of_kernel = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers");
     let has_systemd = Path::new("/run/systemd/system").exists() && of_kernel.is_ok();
     if in_container() {
-        "the container's own limits still hold for all together; limits for each take a /sys/fs/cgroup that may be written"
+        "the container's own limits still apply to all tasks together; per-task limits need a writable /sys/fs/cgroup"
     } else if of_kernel.is_ok_and(|all| !all.split_whitespace().any(|c| c == "memory")) {
-        "this kernel runs without its memory controller: add cgroup_enable=memory to its command line (/boot/firmware/cmdline.txt on a Raspberry Pi), take cgroup_disable=memory out, and reboot"
+        "the kernel's memory controller is disabled: add cgroup_enable=memory to \
+         the kernel command line (/boot/firmware/cmdline.txt on a Raspberry Pi), \
+         remove cgroup_disable=memory, and reboot"
     } else if has_systemd && !has_user_unit() {
-        "systemd gives groups to a real login (not su, sudo -u or cron) and to a service with Delegate=yes"
+        "systemd delegates cgroups to login sessions (not su, sudo -u or cron) and to services with Delegate=yes"
     } else if has_systemd {
-        "systemd gives groups to a real login (not su, sudo -u or cron), to a service with Delegate=yes, and to an account's own server: sudo loginctl enable-linger $(id -un); XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user enable --now prismd"
+        "systemd delegates cgroups to login sessions (not su, sudo -u or cron), \
+         services with Delegate=yes and the prismd user service: sudo loginctl \
+         enable-linger $(id -un); XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl \
+         --user enable --now prismd"
     } else {
-        "hand down a control group that may be written"
+        "delegate a writable cgroup to Prism"
     }
 }
 
 /// What to add where a process of ours has died with this wait status.
 pub fn how_it_died(status: Option<i32>) -> String {
     match status.filter(|raw| libc::WIFSIGNALED(*raw)).map(|raw| libc::WTERMSIG(raw)) {
-        Some(libc::SIGSYS) => ": a filter of system calls killed it, as a service's SystemCallFilter= does (systemctl cat prismd); sandboxes are made with calls that it forbids".to_owned(),
+        Some(libc::SIGSYS) => ": killed by a seccomp filter that blocks system calls needed for sandboxes; check the service's SystemCallFilter= (systemctl cat prismd)".to_owned(),
         Some(signal) => format!(": {}", prism_types::signal_text(signal)),
         None => String::new(),
     }
@@ -141,7 +160,7 @@ pub fn how_it_died(status: Option<i32>) -> String {
 pub fn of_refusal(error: &str) -> &'static str {
     match error.contains("Operation not permitted") && has_filter() && !in_container() {
         true => {
-            "; RestrictSUIDSGID= or SystemCallFilter= of a service forbids that (systemctl cat prismd)"
+            "; the service's RestrictSUIDSGID= or SystemCallFilter= setting blocks this (systemctl cat prismd)"
         }
         false => "",
     }
@@ -163,34 +182,37 @@ fn forbidden_namespace() -> Option<String> {
 /// Why a namespace was not made. The kernel says "no space" of a limit on their number.
 pub fn of_namespace(error: &std::io::Error) -> String {
     match error.kind() {
-        std::io::ErrorKind::StorageFull => "no more are allowed (user.max_*_namespaces)".to_owned(),
+        std::io::ErrorKind::StorageFull => {
+            "namespace limit reached (user.max_*_namespaces)".to_owned()
+        }
         _ => error.to_string(),
     }
 }
 
 /// Why another namespace was refused.
-pub const NO_MORE_NAMESPACES: &str = "no more are allowed (user.max_user_namespaces)";
+pub const NO_MORE_NAMESPACES: &str = "namespace limit reached (user.max_user_namespaces)";
 
 /// Why there can be no user namespace. The kernel says "no space" of a limit on their number.
 pub fn no_user_namespace(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::StorageFull => {
-            format!("make a user namespace: {NO_MORE_NAMESPACES}")
+            format!("create a user namespace: {NO_MORE_NAMESPACES}")
         }
         std::io::ErrorKind::PermissionDenied if in_chroot() => {
-            "make a user namespace: the kernel allows none in a chroot".to_owned()
+            "create a user namespace: not allowed in a chroot".to_owned()
         }
         std::io::ErrorKind::PermissionDenied if lacks_setfcap() && !in_container() => {
-            "make a user namespace: root has no CAP_SETFCAP here, which the kernel asks for: leave CapabilityBoundingSet= out of the service \
-             (systemctl cat prismd)"
+            "create a user namespace: root lacks the required CAP_SETFCAP: remove \
+             CapabilityBoundingSet= from the service (systemctl cat prismd)"
                 .to_owned()
         }
         std::io::ErrorKind::PermissionDenied if lacks_setfcap() => {
-            "make a user namespace: root has no CAP_SETFCAP here, which the kernel asks for: docker run --cap-add=SETFCAP, in a pod's \
-             securityContext `capabilities: {add: [SETFCAP]}`"
+            "create a user namespace: root lacks the required CAP_SETFCAP: use docker \
+             run --cap-add=SETFCAP, or set `capabilities: {add: [SETFCAP]}` in the \
+             pod's securityContext"
                 .to_owned()
         }
-        _ => format!("make a user namespace: {error}"),
+        _ => format!("create a user namespace: {error}"),
     }
 }
 
@@ -215,13 +237,13 @@ pub fn no_supervisor() -> Option<&'static str> {
     }
     if !Path::new("/proc/meminfo").exists() {
         return Some(
-            "/proc shows only processes here, and nothing of the machine and its memory: leave out ProcSubset=pid of the service, or subset=pid of the mount",
+            "/proc hides system information such as /proc/meminfo: remove ProcSubset=pid from the service, or subset=pid from the mount",
         );
     }
     let program = std::fs::read_link("/proc/self/exe").ok()?;
     let name = program.file_name()?.to_str()?;
     (name.starts_with("ld-") && name.contains(".so")).then_some(
-        "Prism was started through a loader, and cannot start itself again: run it directly; the package and the archive need glibc 2.31 only",
+        "Prism cannot re-execute itself when started through a dynamic loader: run it directly; the package and the archive only need glibc 2.31",
     )
 }
 

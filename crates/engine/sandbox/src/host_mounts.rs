@@ -1,5 +1,5 @@
-//! What the host has mounted beneath the `/usr` that sandboxes are shown, such as a site's tools in `/usr/local`. A template has the
-//! mounts of its time, and nothing is mounted in it on demand.
+//! Tracks host mounts under `/usr`. A template contains only the mounts that existed when it was
+//! built and does not trigger automounts.
 
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,7 +1,6 @@
-//! The launcher: a child of a supervisor that has entered a user namespace, which stays outside and starts its plain programs. Inside they
-//! would lack what their account may do: `sudo`, its other groups, the owners of others' files, the capabilities of a container's root.
-//!
-//! What it forks is a child of the supervisor and has a record in its table, as if that had forked. It leaves when its socket is closed.
+//! Starts unsandboxed programs from outside the supervisor's user namespace so that they keep
+//! `sudo`, supplementary groups and capabilities. They become children of the supervisor. The
+//! launcher exits when its socket closes.
 
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
@@ -29,7 +28,7 @@ pub const WORD: &str = "--launcher";
 /// Most descriptors of one order: the pipe of the answer, a group to be born in, files to join groups by, and the streams.
 const MAX_FDS: usize = 16;
 
-const GONE: &str = "the process that starts plain tasks on this node was killed; stop the node's prismd, run `prismd end`, which ends what runs there, and start it again";
+const GONE: &str = "the launcher for unsandboxed tasks on this node was killed; stop the node's prismd, run `prismd end` to stop its running work, then start prismd again";
 
 /// Which descriptors an order brings after the pipe of its answer, in this order.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,11 +1,6 @@
-//! The embedded runtime: processes and sandboxes on this host, with nothing installed.
-//!
-//! A [`ProcessRuntime`] in the daemon talks to a supervisor, a small process of its own that outlives the daemon and owns every
-//! run: it prepares namespaces and cgroups in pools, forks, carries output, reaps, and tells. What a child does between fork and
-//! exec is in `child`; the reasons are in `docs/adr/0004-sandbox-and-supervisor.md`.
-//!
-//! Beside it, on their own: images as layers (`image`), files of a running sandbox (`files`), its writes as an archive
-//! (`snapshot`).
+//! Built-in runtime for processes and sandboxes, plus images, file access and snapshots.
+//! [`ProcessRuntime`] talks to a supervisor process that owns every run and outlives the daemon.
+//! See `docs/internals/isolation.md`.
 
 #![deny(
     clippy::print_stderr,

@@ -1,5 +1,5 @@
-//! How a supervisor that an ordinary account starts from a login comes to control groups: systemd gives a login none that it may write, but
-//! its user manager has some, and moves there whom it is asked to.
+//! Obtains delegated cgroups from the systemd user manager, because a login session's own cgroup is
+//! not writable.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -1,9 +1,6 @@
-//! Makers: small processes beside the supervisor in whose memory the first processes of sandboxes are prepared.
-//!
-//! A fork of the supervisor would pay for copies of its memory three times: when they are made, when either side writes, and when
-//! they are dropped. A maker lends its own memory instead ([`prism_sys::sibling`]): the process it makes is a child of the
-//! supervisor, works there, and leaves it by becoming a program of a few hundred bytes ([`prism_sys::first`]). One maker serves one
-//! order at a time and does nothing else. It dies with its supervisor, and leaves when its socket is closed.
+//! Spawner processes that avoid the cost of forking the supervisor. Each lends its memory to one
+//! new child of the supervisor at a time ([`prism_sys::sibling`]), until that child executes a
+//! minimal init ([`prism_sys::first`]). Spawners exit with the supervisor.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;

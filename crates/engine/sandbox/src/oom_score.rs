@@ -1,4 +1,4 @@
-//! Whom the kernel kills for memory: work may be, and before its server where the two share a limit.
+//! Adjusts OOM scores so that the kernel kills tasks before the server.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -38,8 +38,10 @@ pub fn of_work() -> Option<u64> {
 /// What to say where the score that this process was given leaves no room above it for that of work, as in a pod that requests little of its machine.
 pub fn oom_score_warning() -> Option<&'static str> {
     (own() > 0 && own() + of_work()? > MOST).then_some(
-        "at this container's memory limit the kernel may kill the server in place of a task, for both have an oom_score_adj at its end: give the pod \
-         requests for cpu and memory that equal its limits, or leave out --oom-score-adj",
+        "at this container's memory limit the kernel may kill the server instead of \
+         a task, because oom_score_adj is too high to rank tasks above it: set the \
+         pod's CPU and memory requests equal to its limits, or remove \
+         --oom-score-adj",
     )
 }
 

@@ -1,8 +1,6 @@
-//! Whose a sandbox's files are on disk, where root starts it.
-//!
-//! Each sandbox has a range of ids of its own, whose first is its root. Where the kernel shows a directory through the ids of a user
-//! namespace, files on disk belong to the range that begins at 0, whichever sandbox has them (Linux 5.19, and a file system that can).
-//! Elsewhere all sandboxes of a supervisor share one range, and what is given to them is made theirs on disk: [`give`].
+//! File ownership for sandboxes started by root. With ID-mapped mounts (Linux 5.19), each sandbox
+//! has its own ID range and files on disk use the range from 0. Otherwise all sandboxes share one
+//! range and [`give`] changes the owners on disk.
 
 use std::ffi::OsStr;
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! Keeps Prism's own keys, tokens and data private: beneath a directory that sandboxes are shown, such as `/usr/local/var`, or that others share.
+//! Protects Prism's keys, tokens and data under directories that are shared or visible to
+//! sandboxes, such as `/usr/local/var`.
 
 use std::io;
 use std::path::{Path, PathBuf};

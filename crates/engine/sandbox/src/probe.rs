@@ -1,4 +1,4 @@
-//! What this host can do for sandboxes, found by doing it in a child that is thrown away.
+//! Probes the host's sandbox features in disposable child processes.
 
 use std::fs;
 use std::io::{PipeReader, Read};
@@ -27,7 +27,7 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
     }
     remove_abandoned(dir);
     if let Err(e) = fs::create_dir_all(&own) {
-        return vec![broken(format!("make {}: {e}", own.display()))];
+        return vec![broken(format!("create {}: {e}", own.display()))];
     }
     crate::drop_default_acl(&own);
     let config = Config::new(own.join("run"), Box::new(drop));
@@ -85,8 +85,8 @@ fn parts() -> Vec<Capability> {
 
 fn broken(why: String) -> Capability {
     let mend = match why.contains("threads run") {
-        true => "take that library out, or use programs that are built for this processor",
-        false => "another place for the data may do: XDG_STATE_HOME",
+        true => "remove the preloaded library, or use binaries built for this CPU architecture",
+        false => "try a different data directory: set XDG_STATE_HOME",
     };
     Capability {
         name: "supervisor".into(),
@@ -128,8 +128,11 @@ pub(crate) fn no_cgroups(why: &str) -> Capability {
         works: false,
         found: why.to_owned(),
         lost: format!(
-            "no limit on processor time or i/o; memory is limited per process (its private memory with a stack for each thread, mostly 8 MiB, not what it shares, keeps in files in memory, pipes or \
-               sockets) and processes per user, instead of per run together; memory peaks are those of the largest process; {}",
+            "CPU and I/O limits are not enforced; memory is limited per process and \
+             process counts per user, instead of per task; the memory limit counts \
+             private memory and thread stacks (usually 8 MiB each), but not shared \
+             memory, in-memory files, pipes or sockets; peak memory is that of the \
+             largest process; {}",
             crate::hints::no_groups()
         ),
         required: false,
@@ -149,67 +152,67 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "user-namespaces",
         required: true,
-        lost: "no sandbox can be made without user namespaces",
-        check: |proof| enter(proof, 0).map(|()| "made and mapped".into()),
+        lost: "cannot create sandboxes without user namespaces",
+        check: |proof| enter(proof, 0).map(|()| "created and mapped".into()),
     },
     Probe {
         name: "pid-namespaces",
         required: true,
-        lost: "no sandbox can be made without pid namespaces",
-        check: |proof| enter(proof, libc::CLONE_NEWPID).map(|()| "made".into()),
+        lost: "cannot create sandboxes without pid namespaces",
+        check: |proof| enter(proof, libc::CLONE_NEWPID).map(|()| "created".into()),
     },
     Probe {
         name: "mount-namespaces",
         required: true,
-        lost: "no sandbox can be made without mount namespaces",
-        check: |proof| enter(proof, libc::CLONE_NEWNS).map(|()| "made".into()),
+        lost: "cannot create sandboxes without mount namespaces",
+        check: |proof| enter(proof, libc::CLONE_NEWNS).map(|()| "created".into()),
     },
     Probe {
         name: "network-namespaces",
         required: true,
-        lost: "no sandbox can be made without network namespaces",
+        lost: "cannot create sandboxes without network namespaces",
         check: |proof| {
             enter(proof, libc::CLONE_NEWNET)?;
             mounts::loopback_up().map_err(|e| format!("bring loopback up: {e}"))?;
-            Ok("made, loopback up".into())
+            Ok("created, loopback up".into())
         },
     },
     Probe {
         name: "ipc-uts-cgroup-namespaces",
         required: true,
-        lost: "no sandbox can be made without each of them",
+        lost: "cannot create sandboxes without all of these namespaces",
         check: |proof| {
             let kinds = libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
-            enter(proof, kinds).map(|()| "made".into())
+            enter(proof, kinds).map(|()| "created".into())
         },
     },
     Probe {
         name: "overlay",
         required: true,
-        lost: "no sandbox can have a root of its own; load the overlay module (normal users need Linux 5.11)",
+        lost: "sandboxes cannot have their own root file system; load the overlay module (non-root users need Linux 5.11)",
         check: |proof| overlay(proof).map(|()| "mounted".into()),
     },
     Probe {
         name: "proc",
         required: true,
-        lost: "no sandbox can have a /proc; the host's own is partly covered (a container?), so run where it is whole",
+        lost: "sandboxes cannot mount /proc because parts of the host's /proc are masked, as in a container; run Prism with an unmasked /proc",
         check: proc_mount,
     },
     Probe {
         name: "seccomp",
         required: false,
-        lost: "sandboxes may make every system call that their (missing) privileges allow",
+        lost: "system calls in sandboxes are not filtered; only the dropped privileges restrict them",
         check: |_| {
             creds::no_new_privs().map_err(|e| e.to_string())?;
             let program = crate::seccomp::program();
             filter::load(&program).map_err(|e| e.to_string())?;
-            Ok(format!("a filter of {} instructions loads", program.len()))
+            Ok(format!("loaded a filter of {} instructions", program.len()))
         },
     },
     Probe {
         name: "landlock",
         required: false,
-        lost: "one layer less between a sandbox and the host: the namespaces and the filter still hold",
+        lost: "sandboxes have one less layer of protection; namespaces and seccomp still apply",
         check: |_| match landlock::abi() {
             0 => Err("not in this kernel, or not enabled (lsm=)".into()),
             abi => Ok(format!("abi {abi}")),
@@ -218,7 +221,7 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "pidfd",
         required: true,
-        lost: "programs cannot be started in running sandboxes; Linux 5.8 has it",
+        lost: "cannot run commands in existing sandboxes; this requires Linux 5.8",
         check: |proof| {
             enter(proof, libc::CLONE_NEWUTS)?;
             let own = process::pidfd(std::process::id()).map_err(|e| e.to_string())?;
@@ -229,7 +232,7 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "close-range",
         required: true,
-        lost: "no sandbox can be made; Linux 5.9 has it, and a container needs --security-opt seccomp=unconfined",
+        lost: "cannot create sandboxes; this requires Linux 5.9 and, in a container, --security-opt seccomp=unconfined",
         check: |_| {
             stdio::close_at_once(900, 1_000).map_err(|e| e.to_string())?;
             Ok("works".into())
@@ -238,7 +241,7 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "openat2",
         required: false,
-        lost: "files of sandboxes cannot be copied or saved, nor those of tasks on disk removed; Linux 5.6 has it, and RestrictSUIDSGID= of a service takes it away",
+        lost: "cannot copy or snapshot sandbox files, or remove task files from disk; this requires Linux 5.6 and a service without RestrictSUIDSGID=",
         check: |_| {
             use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
             let (flags, mode) = (OFlags::PATH, Mode::empty());
@@ -323,7 +326,7 @@ fn hear(pid: u32, mut from: PipeReader) -> Result<String, String> {
 fn enter(proof: SingleThread, kinds: i32) -> Result<(), String> {
     let (uid, gid) = slots::own_ids();
     process::unshare(proof, libc::CLONE_NEWUSER).map_err(|e| e.to_string())?;
-    slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the own user: {e}"))?;
+    slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the current user: {e}"))?;
     if kinds != 0 {
         process::unshare(proof, kinds).map_err(|e| hints::of_namespace(&e))?;
     }
@@ -371,7 +374,7 @@ fn overlay(proof: SingleThread) -> Result<(), String> {
     );
     mounts::mount("overlay", &at.join("merged"), "overlay", 0, &options)
         .map_err(|e| e.to_string())?;
-    fs::write(at.join("merged/file"), "x").map_err(|e| format!("write into it: {e}"))
+    fs::write(at.join("merged/file"), "x").map_err(|e| format!("write to the overlay: {e}"))
 }
 
 fn proc_mount(proof: SingleThread) -> Result<String, String> {

@@ -1,4 +1,4 @@
-//! Reading `/proc` of processes that are ours: who descends from whom, and what they use.
+//! Reads process trees and resource usage from `/proc`.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

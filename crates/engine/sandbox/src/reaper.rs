@@ -1,4 +1,4 @@
-//! A program whose supervisors end with it reaps them itself: the first process of a container often reaps nobody.
+//! Reaps supervisors that exit with this program, because a container's PID 1 often does not.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

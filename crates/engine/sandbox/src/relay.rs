@@ -1,4 +1,4 @@
-//! How a run gets its network: the supervisor starts a relay (`prism-network`), and the run's first process hands it its namespace.
+//! Starts a network relay (`prism-network`) and passes it the sandbox's network namespace.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -42,7 +42,7 @@ pub fn join(dir: &Path, run: &RunId) -> io::Result<()> {
     match BufReader::new(relay).lines().next().transpose()? {
         Some(line) if line.is_empty() => Ok(()),
         why => Err(io::Error::other(
-            why.unwrap_or_else(|| "its relay has ended".to_owned()),
+            why.unwrap_or_else(|| "the network relay exited".to_owned()),
         )),
     }
 }

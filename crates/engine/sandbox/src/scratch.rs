@@ -1,8 +1,6 @@
-//! Scratch directories that are used again: those of an ended sandbox, emptied, if nothing tells that they were another's.
-//!
-//! Making and removing directories is dear on ext4 without a journal: for minutes after a removal each new inode is searched for
-//! among all those that were removed (`recently_deleted` in the kernel's `fs/ext4/ialloc.c`), so a node that comes and goes through sandboxes
-//! becomes slower with each. Renaming costs nothing of the kind. Called by the worker when a sandbox is gone; never on a live one.
+//! Empties and reuses the scratch directories of finished sandboxes if no trace of them remains. On
+//! ext4 without a journal, recent deletions slow down inode allocation (`recently_deleted` in
+//! `fs/ext4/ialloc.c`); renaming avoids that.
 
 use std::fs;
 use std::io;

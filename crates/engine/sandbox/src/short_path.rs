@@ -1,5 +1,5 @@
-//! A short name for a plain run's directory. Programs make sockets among their temporary files, whose whole path may have 107 bytes;
-//! and it is written into lines of shell, where a blank would split it.
+//! Provides a short, shell-safe path to an unsandboxed task's directory. Unix socket paths are
+//! limited to 107 bytes, and spaces would split shell words.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,5 +1,5 @@
-//! Slots: what a sandbox needs from the kernel and can be used again by the next one (a cgroup, a network namespace, a user
-//! namespace with ids of its own). One slot serves one live run; it goes back to the pool when everything in it is dead.
+//! Pools cgroups, network namespaces and user namespaces. A slot serves one run and returns to the
+//! pool after all its processes exit.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -219,14 +219,18 @@ impl Slots {
                 self.next += 1;
                 self.next - 1
             }
-            None => return Err(format!("{MAX_SLOTS} runs are live on this node already")),
+            None => {
+                return Err(format!(
+                    "this node has reached its limit of {MAX_SLOTS} running tasks and sandboxes"
+                ));
+            }
         };
         let wanted = driver.filter(|_| group);
         let group = match wanted.map(|d| d.make(&group_name(index))).transpose() {
             Ok(group) => group,
             Err(e) => {
                 self.returned.insert(index);
-                return Err(format!("make a cgroup: {e}"));
+                return Err(format!("create a cgroup: {e}"));
             }
         };
         Ok(Slot {
@@ -249,7 +253,7 @@ impl Slots {
         if let (Some(driver), true) = (driver, needs.group) {
             if slot.group.is_none() {
                 let made = driver.make(&group_name(slot.index));
-                slot.group = Some(made.map_err(|e| format!("make a cgroup: {e}"))?);
+                slot.group = Some(made.map_err(|e| format!("create a cgroup: {e}"))?);
             }
             if let Some(group) = &mut slot.group {
                 driver.apply(group, limits)?;

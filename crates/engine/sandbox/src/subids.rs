@@ -1,5 +1,5 @@
-//! Further user and group ids that an ordinary account was given (`/etc/subuid` and `/etc/subgid`): with them its sandboxes have users
-//! other than root, as an archive with owners or a package manager wants them.
+//! Maps subordinate IDs from `/etc/subuid` and `/etc/subgid` so that rootless sandboxes can have
+//! users other than root.
 
 use std::fs;
 use std::io::{self, PipeWriter, Read, Write};
@@ -13,12 +13,14 @@ use prism_sys::process::{self, Fork, SingleThread};
 const MOST: u32 = 65_535;
 
 /// What lets root of a container map them.
-pub const FOR_ROOT: &str = "give root its powers over ids: docker run --cap-add=SETUID --cap-add=SETGID, the same under `capabilities.add` of the pod or in \
-     CapabilityBoundingSet= of the service; a rootless engine needs a range in /etc/subuid and /etc/subgid for its account";
+pub const FOR_ROOT: &str = "allow root to change IDs: use docker run --cap-add=SETUID \
+    --cap-add=SETGID, or add both to the pod's `capabilities.add` or the \
+    service's CapabilityBoundingSet=; a rootless container engine needs a \
+    range for its account in /etc/subuid and /etc/subgid";
 
 /// What lets an account map them that has changed its group.
-pub const OWN_GROUP: &str = "newuidmap refuses while the account has another group than its own, as after newgrp or sg: end this with \
-     `prismd end`, and start it from a new login";
+pub const OWN_GROUP: &str = "newuidmap fails when the current group is not the account's primary group, \
+    as after newgrp or sg: run `prismd end`, then start Prism from a new login";
 
 /// What is recorded of root, whose further ids are the same inside.
 const ALL: &str = "all";
@@ -111,16 +113,18 @@ pub fn changed(home: &Path) -> Option<Capability> {
         ALL => FOR_ROOT.to_owned(),
         _ if has_other_group() => OWN_GROUP.to_owned(),
         _ if now.is_none() => {
-            format!("its range began at {before}; do what `prismctl doctor` says of users")
+            format!(
+                "the previous range started at {before}; follow the advice under users in `prismctl doctor`"
+            )
         }
-        _ => format!("let its range begin at {before} again"),
+        _ => format!("restore the range that started at {before}"),
     };
     (now.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
         name: "same-users".into(),
         works: false,
-        found: "this account's further ids are not those of before".into(),
+        found: "this account's subordinate IDs have changed".into(),
         lost: format!(
-            "files of other users than root in earlier sandboxes and snapshots can be neither read nor removed: {mend}, or if none is needed, remove {}",
+            "files of non-root users in existing sandboxes and snapshots cannot be read or removed: {mend}, or remove {} if you do not need them",
             file.display()
         ),
         required: false,

@@ -1,4 +1,5 @@
-//! `/sys` in a sandbox: plain copies of what tells of the processors. The kernel's own has the host's devices and controls.
+//! Builds a sandbox's `/sys` from copies of CPU information. The real sysfs would expose host
+//! devices and controls.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -1,6 +1,6 @@
-//! What every sandbox shares: a small read-only root, the host's `/usr`, a `/dev`. Made once by the supervisor in a mount
-//! namespace that holds nothing else, and of which each sandbox gets a copy: the host's tree is not in a sandbox's mount
-//! namespace at any time, nothing of the template is visible on the host, and it is gone with the supervisor.
+//! Builds the mount namespace that every sandbox copies: a small read-only root, the host's `/usr`
+//! and `/dev`. It excludes the rest of the host's tree, is invisible to the host and disappears
+//! with the supervisor.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -149,7 +149,7 @@ impl Template {
     /// What failed, and why.
     pub fn make(proof: SingleThread, plan: &Plan<'_>) -> Result<Self, String> {
         let at = plan.at();
-        fs::create_dir_all(&at).map_err(|e| format!("make {}: {e}", at.display()))?;
+        fs::create_dir_all(&at).map_err(|e| format!("create {}: {e}", at.display()))?;
         crate::host_mounts::demand(proof);
         let of = Some(Stamp::now());
         let shares_proc = plan.user && !can_mount_proc(proof, &at);
@@ -177,11 +177,11 @@ impl Template {
                 let ended = process::reap(Some(pid), true).ok().flatten();
                 if said.is_empty() {
                     let how = crate::hints::how_it_died(ended.map(|ended| ended.status));
-                    said = format!("its process died{how}");
+                    said = format!("the setup process died{how}");
                 }
                 if said != "ok" {
                     let why = crate::hints::of_refusal(&said);
-                    return Err(format!("prepare the template of sandboxes: {said}{why}"));
+                    return Err(format!("prepare the sandbox template: {said}{why}"));
                 }
                 let masked = MASKED.iter().filter_map(|name| {
                     let meta = fs::metadata(Path::new("/proc").join(name)).ok()?;
@@ -223,18 +223,18 @@ fn can_mount_proc(proof: SingleThread, at: &Path) -> bool {
 fn furnish(proof: SingleThread, plan: &Plan<'_>) -> Result<(), String> {
     let (at, user) = (&*plan.at(), plan.user);
     let err = |what: &str, e: io::Error| format!("{what}: {e}");
-    process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| err("make a mount namespace", e))?;
+    process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| err("create a mount namespace", e))?;
     let options = "size=64m,nr_inodes=20k,mode=755";
     let flags = libc::MS_NOSUID | libc::MS_NODEV;
     mounts::mount("tmpfs", at, "tmpfs", flags, options).map_err(|e| err("mount a tmpfs", e))?;
     for sub in ["b", "dev", "empty", "l", "m", "skel"] {
-        fs::create_dir(at.join(sub)).map_err(|e| err("make a directory", e))?;
+        fs::create_dir(at.join(sub)).map_err(|e| err("create a directory", e))?;
     }
     for layer in 0..MAX_LAYERS {
         let dir = at.join("l").join(layer.to_string());
-        fs::create_dir(dir).map_err(|e| err("make a directory", e))?;
+        fs::create_dir(dir).map_err(|e| err("create a directory", e))?;
     }
-    seal(&at.join("empty")).map_err(|e| err("seal a directory", e))?;
+    seal(&at.join("empty")).map_err(|e| err("remount a directory read-only", e))?;
     skeleton_at(plan, &at.join("skel")).map_err(|e| err("prepare the root skeleton", e))?;
     devices(&at.join("dev")).map_err(|e| err("prepare /dev", e))?;
     for name in host_dirs() {
@@ -242,7 +242,7 @@ fn furnish(proof: SingleThread, plan: &Plan<'_>) -> Result<(), String> {
         share(&host, &at.join(name)).map_err(|e| err(&format!("share /{name}"), e))?;
     }
     crate::private::hide(plan.home, &host_dirs(), at)
-        .map_err(|e| err("hide Prism's own data beneath /usr", e))?;
+        .map_err(|e| err("hide Prism's data under /usr", e))?;
     if user {
         // Who is not root of the host may mount a /proc only where one is seen already. Sandboxes drop this one.
         let shown = at.join("proc");

@@ -1,5 +1,5 @@
-//! What the daemon and its supervisor say to each other, over a unix socket: a greeting of fixed shape, then frames of a length
-//! and a body. Bodies are batches wherever something can come in numbers.
+//! Protocol between daemon and supervisor over a Unix socket: a fixed handshake, then
+//! length-prefixed frames of batched messages.
 
 use std::io::{self, Read};
 
@@ -103,15 +103,16 @@ pub fn greeting() -> [u8; 8] {
 pub fn check_greeting(bytes: [u8; 8]) -> Result<(), String> {
     let (magic, version) = bytes.split_at(4);
     if magic != MAGIC {
-        return Err("the other side is no supervisor".into());
+        return Err("the peer is not a Prism supervisor".into());
     }
     let version = u32::from_le_bytes(version.try_into().expect("four of eight bytes"));
     if version == VERSION {
         Ok(())
     } else {
         Err(format!(
-            "a supervisor of protocol version {version} runs, this program speaks {VERSION}; \
-             its runs go on; start the program it belongs to, or stop its runs, then try again"
+            "the running supervisor uses protocol version {version}, but this program \
+             uses {VERSION}; its work is still running; use the matching Prism version, \
+             or stop that work and try again"
         ))
     }
 }
@@ -127,7 +128,7 @@ pub fn frame<T: Serialize>(value: &T, mut out: Vec<u8>) -> io::Result<Vec<u8>> {
     let length = out.len() - at - 4;
     if length > MAX_FRAME {
         return Err(io::Error::other(format!(
-            "a frame of {length} bytes, at most {MAX_FRAME} are possible"
+            "a frame of {length} bytes exceeds the limit of {MAX_FRAME}"
         )));
     }
     let length = u32::try_from(length).map_err(io::Error::other)?;
@@ -142,7 +143,9 @@ pub fn frame<T: Serialize>(value: &T, mut out: Vec<u8>) -> io::Result<Vec<u8>> {
 pub fn length(head: [u8; 4]) -> io::Result<usize> {
     let length = u32::from_le_bytes(head) as usize;
     if length > MAX_FRAME {
-        return Err(io::Error::other(format!("a frame of {length} bytes")));
+        return Err(io::Error::other(format!(
+            "a frame of {length} bytes is too large"
+        )));
     }
     Ok(length)
 }

@@ -1,4 +1,5 @@
-//! `/work` in what a plain process is told. It has its working directory elsewhere, and the machine may have a `/work` of its own.
+//! Finds `/work` paths to rewrite for unsandboxed processes. Their working directory is elsewhere,
+//! and the host may have its own `/work`.
 
 use std::path::Path;
 

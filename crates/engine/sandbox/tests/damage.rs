@@ -1,5 +1,5 @@
-//! Damages what the engine keeps of images and sandboxes in many places: it is read as it was written, or refused with the file
-//! named. It is never read as something else.
+//! Corrupts stored image and sandbox data and checks that reads return the original or an error
+//! naming the file.
 
 use crate::kit;
 

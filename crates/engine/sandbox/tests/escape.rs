@@ -1,6 +1,5 @@
-//! Escape probes: each tries a known way out of a sandbox, from inside, as root inside; all must fail. Inside as a task and as a
-//! program in a running sandbox, in root's sandboxes and in a normal user's; and outside, where they must find the way open. A
-//! host without Python fails these tests, it does not skip them.
+//! Checks that known sandbox escapes fail in tasks and commands, with root and non-root
+//! supervisors. Control runs outside the sandbox must succeed. These tests fail without Python.
 
 use crate::probes;
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]

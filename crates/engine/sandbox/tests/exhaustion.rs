@@ -1,5 +1,5 @@
-//! Runs that take all they can get, beside a neighbour: the neighbour gets on with its work, the node stays up, and the report of
-//! the guilty names the limit that it hit. As root, and as a normal user with what such a one can limit.
+//! Tests that resource exhaustion leaves other runs and the node working, and that the report names
+//! the limit.
 
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]
 use crate::support;
@@ -356,9 +356,7 @@ fn space_in_memory() {
     let run = street.endure(launch);
     check!(run.0.exit == ExitStatus::Code(1), run);
     check!(
-        run.0
-            .detail
-            .starts_with("its space for files, in memory, is full"),
+        run.0.detail.starts_with("in-memory file system is full"),
         run
     );
 }
@@ -435,7 +433,7 @@ time.sleep(60)",
     );
     let run = street.endure(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
-    check!(run.0.detail.contains("directories in each other"), run);
+    check!(run.0.detail.contains("directories are nested"), run);
 }
 
 fn a_hundred_thousand_small_files() {

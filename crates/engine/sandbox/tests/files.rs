@@ -1,4 +1,4 @@
-//! The files API against links, pipes, devices, other file systems and races.
+//! Tests the files API against links, pipes, devices, other file systems and races.
 
 use crate::kit;
 

@@ -1,4 +1,5 @@
-//! Images that should work: formats, names, whiteouts, owners, reuse, garbage, parallel loads.
+//! Tests valid images: formats, names, whiteouts, owners, layer reuse, garbage collection and
+//! parallel loads.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! Layers as some builders write them: names that begin with `/`, and files in directories of which the layer says nothing.
+//! Tests layers with absolute paths or unlisted parent directories.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! Snapshots: round trips of random trees, hostile archives, and a sandbox that keeps writing.
+//! Tests snapshots with random trees, malicious archives and concurrent writes.
 
 #![expect(
     clippy::too_many_lines,
@@ -393,7 +393,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
         (
             "literal of an unknown kind",
             t().pax(&[("PRISM.literal", b"x")]).file("a", b"").end(),
-            "unknown kind",
+            "unknown name type",
         ),
         (
             "device",
@@ -433,13 +433,13 @@ fn hostile_archives_are_refused_and_leave_nothing() {
         (
             "sparse: beyond the file",
             sparse(size, b"1\n99\n4\n"),
-            "overlap or leave",
+            "extents overlap",
         ),
         ("sparse: sizes differ", sparse(size, b"1\n0\n3\n"), "differ"),
         (
             "sparse: wraps around",
             sparse(size, b"1\n999999999999999999\n4\n"),
-            "overlap or leave",
+            "extents overlap",
         ),
         ("sparse: no number", sparse(size, b"x\n"), "malformed"),
         (

@@ -1,5 +1,4 @@
-//! How processes come to be: by makers, by forks, without one; and that it makes no difference to be seen. As root, and as a
-//! normal user.
+//! Tests that all ways of spawning a process behave the same, as root and as a non-root user.
 
 #[expect(dead_code, reason = "shared with other tests, which use the rest")]
 use crate::support;
@@ -453,9 +452,9 @@ fn what_runs_for_data_that_was_moved_is_found() {
         prism_sandbox::ProcessRuntime::open(config)
     };
     let refused = open().unwrap_err().to_string();
-    let end = format!("start again: kill {}", node.supervisor());
+    let end = format!("try again: kill {}", node.supervisor());
     assert!(
-        refused.contains("still runs") && refused.contains(&end),
+        refused.contains("still running") && refused.contains(&end),
         "{refused}"
     );
     node.rt().stop(&[id("long")], Millis(0)).unwrap();

@@ -1,9 +1,5 @@
-//! Opening and deleting files strictly below a directory that is held open.
-//!
-//! Every name comes from an archive, a sandbox or a caller of the API, so nothing here resolves a
-//! path from the process root: the kernel does the confinement (`openat2`), not string checks.
-//! It never follows a magic link and never opens a file that was not looked at first.
-//! Called by the image store, the files API and the snapshots of `prism-sandbox`.
+//! Opens and deletes untrusted paths below an open directory. The kernel (`openat2`) enforces
+//! confinement. Magic links are never followed, and files are inspected before opening.
 
 use std::ffi::OsStr;
 use std::fs::File;

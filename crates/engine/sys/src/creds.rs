@@ -1,4 +1,4 @@
-//! Identity and privilege of this process: ids, capabilities, no_new_privs, limits. Called in children before they exec.
+//! Sets IDs, capabilities, `no_new_privs` and resource limits before exec.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Loading a seccomp filter. What it allows is decided in `prism-sandbox`.
+//! Loads a seccomp filter. `prism-sandbox` defines the policy.
 
 use std::io;
 

@@ -1,8 +1,5 @@
-//! Programs of a sandbox's first process, of two hundred bytes each and made here. One collects what others leave to it, and
-//! nothing else; the other waits for the one program of a task and tells how it ended.
-//!
-//! What a process of ours would keep instead (pages of our code, mapped once more by every sandbox) costs memory, and the kernel
-//! time: whatever it does with a page it does for each process that maps it.
+//! Two tiny init programs for sandboxes: one only reaps orphans, and the other reports a task's
+//! exit. They avoid the memory and kernel time of mapping Prism's binary in every sandbox.
 
 use std::ffi::CStr;
 use std::fs::File;

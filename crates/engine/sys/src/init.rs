@@ -1,5 +1,5 @@
-//! The first process of a container. What others leave behind there becomes its child, and stays a zombie unless it is reaped; and signals
-//! that it does not handle are dropped. So a program that is that process does only this, and its work is its child's.
+//! Minimal init for running as PID 1 in a container. PID 1 must reap orphans and ignores unhandled
+//! signals, so the real work runs in a child.
 
 use crate::process::{self, Fork, SingleThread};
 

@@ -1,5 +1,5 @@
-//! Ctrl-C. A shell ends the script or loop around a program only if that died of the signal: one that exits, even with 130, is taken to
-//! have made its own use of the key.
+//! Ctrl-C handling. A shell aborts a script or loop only if the program dies from `SIGINT`; exiting
+//! with status 130 is not enough.
 
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Landlock by its three raw calls, usable between fork and exec.
+//! Raw Landlock system calls, usable between fork and exec.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};

@@ -1,7 +1,5 @@
-//! The kernel calls that neither std nor rustix offers safely: the only crate with `unsafe`.
-//!
-//! Every function here is a thin, safe wrapper with one job. Policy (what to mount, what to forbid, in which order) lives in
-//! `prism-sandbox`; nothing here decides anything.
+//! Thin, safe wrappers for system calls that std and rustix lack. This is the only crate with
+//! `unsafe`. Policy belongs in `prism-sandbox`.
 
 #![expect(
     unsafe_code,

@@ -1,4 +1,4 @@
-//! How the C library's allocator gives memory back.
+//! Controls how the C allocator returns memory to the kernel.
 
 /// Pieces of at least this many bytes are mapped by themselves, and unmapped as soon as they are freed.
 const OWN_MAPPING: libc::c_int = 1 << 20;

@@ -1,4 +1,4 @@
-//! Mounts, by path and by descriptor. Called in processes that have a mount namespace of their own.
+//! Mount operations by path and descriptor, for processes with their own mount namespace.
 
 use std::ffi::{CString, OsString};
 use std::io;

@@ -1,5 +1,5 @@
-//! New namespaces that no process lives in yet, without leaving one's own and without a copy of this process: they are born with
-//! helpers in this one's memory, which make raw system calls only, and live on by their descriptors.
+//! Creates namespaces without entering them or forking. Helpers that share this process's memory
+//! create them using only raw system calls, and descriptors keep them alive.
 
 use std::io;
 use std::mem::MaybeUninit;

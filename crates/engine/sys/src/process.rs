@@ -1,4 +1,4 @@
-//! Making, joining and reaping processes. Called by the supervisor only; it never runs in a process with threads.
+//! Creates and reaps processes and joins namespaces. Only for the single-threaded supervisor.
 
 use std::ffi::{CString, c_void};
 use std::io;
@@ -30,7 +30,7 @@ impl SingleThread {
             Ok(Self(()))
         } else {
             Err(io::Error::other(format!(
-                "{threads} threads run, forking needs exactly one: a library of /etc/ld.so.preload, or an emulator, has started the others"
+                "cannot fork while {threads} threads run: a library in /etc/ld.so.preload or an emulator started extra threads"
             )))
         }
     }

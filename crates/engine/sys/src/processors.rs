@@ -1,5 +1,5 @@
-//! Which processors a process is on. A program has those that were set aside for it, or else all that its supervisor was given, also
-//! while those who start it keep to some of them.
+//! CPU affinity. A program gets its reserved CPUs or the supervisor's original set, even if the
+//! process that starts it is pinned.
 
 use std::io;
 use std::sync::OnceLock;

@@ -1,11 +1,12 @@
-//! System calls without libc: for a process that shares the memory, and so `errno`, of another. See `vfork`.
+//! System calls that bypass libc, for processes that share memory, and therefore `errno`, with
+//! another.
 
 use std::arch::asm;
 
 use crate::process::CLONE_INTO_CGROUP;
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-compile_error!("prism-sys knows the system calls of x86_64 and aarch64");
+compile_error!("prism-sys supports only x86_64 and aarch64");
 
 /// Makes a system call of up to five arguments; a negative answer is an error's number.
 ///

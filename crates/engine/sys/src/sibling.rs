@@ -1,9 +1,6 @@
-//! A process beside this one (a child of its parent) that works in this one's memory until it becomes a program or ends, while this
-//! one waits: what a fork copies, and what its copies cost at their end, is a third of what preparing a sandbox would take.
-//!
-//! Unlike `vfork`, it may run any code of ours, for nobody else runs in this memory meanwhile. It is as dangerous to this process
-//! as a function call that may be cut off anywhere: if it is killed on its way, what it was changing is half changed. So the
-//! process that waits is one that does nothing else, and ends when that has happened.
+//! Starts a sibling process that borrows this process's memory until it execs or exits, avoiding
+//! the cost of a fork. The caller waits, so the sibling can run any code. If the sibling is killed,
+//! memory may be inconsistent and the caller must exit.
 
 use std::io;
 use std::mem::ManuallyDrop;
@@ -45,7 +42,7 @@ impl Stack {
         }
         NonNull::new(at.cast())
             .map(Self)
-            .ok_or_else(|| io::Error::other("a mapping at zero"))
+            .ok_or_else(|| io::Error::other("mmap returned a null address"))
     }
 }
 
@@ -139,7 +136,7 @@ extern "C" fn live<F: FnOnce() -> Result<Option<Then>, String>>(arg: *const u8) 
             life.orderly = true;
             let error = first::become_it(life.proof, then.program, then.awaited);
             life.orderly = false;
-            format!("become the first process of a sandbox: {error}")
+            format!("execute the sandbox's init process: {error}")
         }
         Ok(Some(Err(why))) => why,
         Ok(None) => String::new(),
@@ -201,7 +198,7 @@ mod tests {
             }))
         });
         assert_eq!(code, Some(0));
-        assert!(matches!(state, State::Failed(why) if why.contains("first process")));
+        assert!(matches!(state, State::Failed(why) if why.contains("init process")));
     }
 
     #[test]

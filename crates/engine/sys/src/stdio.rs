@@ -1,4 +1,4 @@
-//! Descriptors of a process as a whole: putting them at numbers, closing ranges, passing one to another process.
+//! Duplicates, closes and passes file descriptors.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};

@@ -1,5 +1,5 @@
-//! A table of small records that a supervisor shares with the processes it forks: how they tell what became of them without a
-//! pipe each. Only code of ours maps it; a program that is exec'd loses it.
+//! Shared-memory table through which children report their status to the supervisor without a pipe
+//! each. The mapping does not survive exec.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
@@ -268,8 +268,7 @@ pub fn file(count: usize) -> io::Result<OwnedFd> {
         .current
         .is_some_and(|most| most < bytes)
     {
-        let why =
-            format!("it takes a limit on the size of files (ulimit -f) of {bytes} bytes or more");
+        let why = format!("the file size limit (ulimit -f) must be at least {bytes} bytes");
         return Err(io::Error::other(why));
     }
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;

@@ -1,4 +1,4 @@
-//! A TUN device: an interface whose packets a process reads and writes.
+//! Creates TUN devices.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,4 @@
-//! A list that forked children do not get: what a fork copies is paid for by each, whether it is looked at or not.
+//! A list whose memory is not inherited by children, which keeps forks cheap.
 
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
@@ -39,7 +39,8 @@ impl<T> Unforked<T> {
         // SAFETY: the whole of the mapping that was just made, and nothing else.
         check(unsafe { libc::madvise(at, bytes, libc::MADV_DONTFORK) })?;
         // Page-aligned, which is enough for every type here.
-        let at = NonNull::new(at.cast()).ok_or_else(|| io::Error::other("a mapping at zero"))?;
+        let at = NonNull::new(at.cast())
+            .ok_or_else(|| io::Error::other("mmap returned a null address"))?;
         Ok(Self {
             at,
             len: 0,

@@ -1,8 +1,6 @@
-//! Starting a program without copying this process: the new one shares its memory until the exec, as with vfork, but this one
-//! does not wait for it. A fork's copy of the page tables, and the faults after it, are a third of what a short program costs.
-//!
-//! The new process runs on a stack of its own and makes raw system calls only: thread-local storage (`errno`, the allocator) is
-//! this process's. The kernel clears a word of it when it lets go of the shared memory, at the exec or at its end.
+//! Like `vfork`, but the parent keeps running. The child has its own stack and must use only raw
+//! system calls, because it shares `errno` and the allocator. The kernel clears a word when the
+//! child releases the shared memory at exec or exit.
 
 use std::ffi::c_char;
 use std::io;

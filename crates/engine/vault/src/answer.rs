@@ -1,4 +1,4 @@
-//! What Vault answers.
+//! Parses Vault responses.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -38,7 +38,7 @@ struct Errors {
 fn data<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     let read: Result<Answer<T>, _> = serde_json::from_slice(body);
     read.map(|answer| answer.data)
-        .map_err(|why| format!("its answer is not understood: {why}"))
+        .map_err(|why| format!("cannot parse the response: {why}"))
 }
 
 fn one(what: &str, pem: &str) -> Result<Vec<u8>, String> {
@@ -46,8 +46,11 @@ fn one(what: &str, pem: &str) -> Result<Vec<u8>, String> {
         CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match all.as_deref() {
         Ok([one]) => Ok(one.to_vec()),
-        Ok(all) => Err(format!("{what} is {} certificates, and not one", all.len())),
-        Err(why) => Err(format!("{what} is no certificate in PEM: {why}")),
+        Ok(all) => Err(format!(
+            "{what} contains {} certificates, expected one",
+            all.len()
+        )),
+        Err(why) => Err(format!("{what} is not a PEM certificate: {why}")),
     }
 }
 
@@ -69,7 +72,7 @@ pub(crate) fn errors(body: &[u8]) -> String {
     let read: Result<Errors, _> = serde_json::from_slice(body);
     match read {
         Ok(said) if said.errors.iter().any(|e| !e.trim().is_empty()) => said.errors.join("; "),
-        _ => "it does not say why".to_owned(),
+        _ => "no reason given".to_owned(),
     }
 }
 
@@ -121,7 +124,7 @@ mod tests {
             b"",
             br#"{"errors":[1]}"#,
         ] {
-            assert_eq!(errors(silent), "it does not say why");
+            assert_eq!(errors(silent), "no reason given");
         }
     }
 }

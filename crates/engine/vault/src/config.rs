@@ -1,4 +1,4 @@
-//! Where Vault is, and what is asked of it.
+//! Vault connection and signing configuration.
 
 use std::fs::File;
 use std::io::Read;
@@ -56,14 +56,14 @@ pub(crate) fn read(path: &Path, most: u64) -> Result<Vec<u8>, VaultError> {
     // A pipe would be waited for.
     let meta = std::fs::metadata(path).map_err(|e| failed(e.to_string()))?;
     if !meta.is_file() {
-        return Err(failed("it is no regular file".to_owned()));
+        return Err(failed("it is not a regular file".to_owned()));
     }
     let file = File::open(path).map_err(|e| failed(e.to_string()))?;
     let mut bytes = Vec::new();
     let read = file.take(most + 1).read_to_end(&mut bytes);
     read.map_err(|e| failed(e.to_string()))?;
     if u64::try_from(bytes.len()).is_ok_and(|length| length > most) {
-        return Err(failed(format!("it has more than {most} bytes")));
+        return Err(failed(format!("it is larger than {most} bytes")));
     }
     Ok(bytes)
 }
@@ -71,7 +71,9 @@ pub(crate) fn read(path: &Path, most: u64) -> Result<Vec<u8>, VaultError> {
 impl Config {
     pub(crate) fn check(&self) -> Result<(), VaultError> {
         let wrong = |what, given: &str| {
-            let why = format!("{given:?} is no path of letters, digits, - _ . and / between");
+            let why = format!(
+                "{given:?} is not a valid path: use letters, digits, '-', '_' and '.', separated by '/'"
+            );
             VaultError::Config { what, why }
         };
         if !is_path(&self.mount) {
@@ -97,10 +99,10 @@ impl Config {
             path: self.token_file.clone(),
             why: why.to_owned(),
         };
-        let text = String::from_utf8(bytes).map_err(|_| failed("it is no text"))?;
+        let text = String::from_utf8(bytes).map_err(|_| failed("it is not valid UTF-8"))?;
         let text = text.trim();
         if text.is_empty() || !text.chars().all(|c| c.is_ascii_graphic()) {
-            return Err(failed("it is to hold the token and nothing else"));
+            return Err(failed("it must contain only the token"));
         }
         Ok(Token(text.to_owned()))
     }

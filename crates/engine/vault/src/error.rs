@@ -1,4 +1,4 @@
-//! What goes wrong with Vault, in words for whoever runs it.
+//! Vault errors and suggested fixes.
 
 use std::path::PathBuf;
 
@@ -29,7 +29,7 @@ pub enum VaultError {
     },
     /// It does not answer, or not yet.
     #[error(
-        "Vault is away: {place}: {why}; see that it is reached and unsealed: vault status; it is tried again"
+        "Vault is unavailable: {place}: {why}; check that it is reachable and unsealed: vault status; Prism will retry"
     )]
     Away {
         /// What was asked.
@@ -38,7 +38,7 @@ pub enum VaultError {
         why: String,
     },
     /// It says no.
-    #[error("Vault refuses: {place}: {said}; {next}")]
+    #[error("Vault rejected the request: {place}: {said}; {next}")]
     Refused {
         /// What was asked.
         place: String,
@@ -48,9 +48,7 @@ pub enum VaultError {
         next: String,
     },
     /// What it says is not understood.
-    #[error(
-        "what answers at {place} does not do so as Vault does: {why}; see that the address is that of Vault"
-    )]
+    #[error("unexpected response from {place}: {why}; check that this is the address of Vault")]
     Strange {
         /// What was asked.
         place: String,
@@ -102,13 +100,13 @@ impl Failed {
                 said: format!("{status}: {said}"),
                 next: match status {
                     403 => format!(
-                        "see that the token in {} is good and may update {mount}/sign/{role}: vault token lookup",
+                        "check that the token in {} is valid and may update {mount}/sign/{role}: vault token lookup",
                         vault.config.token_file.display()
                     ),
                     404 => format!(
-                        "see that there is such a mount, and that it is of pki: vault secrets list; vault read {mount}/roles/{role}"
+                        "check that the mount exists and is a PKI secrets engine: vault secrets list; vault read {mount}/roles/{role}"
                     ),
-                    _ => format!("see what the role allows: vault read {mount}/roles/{role}"),
+                    _ => format!("check what the role allows: vault read {mount}/roles/{role}"),
                 },
             },
         }

@@ -1,4 +1,4 @@
-//! One request over one connection: TCP, TLS unless it stays on this machine, HTTP/1.1.
+//! Sends one HTTP/1.1 request per connection. TLS is required except on loopback.
 
 use std::io;
 use std::net::SocketAddr;
@@ -43,7 +43,7 @@ fn wrong(what: &'static str, why: impl Into<String>) -> VaultError {
 
 impl Wire {
     pub(crate) fn new(config: &Config) -> Result<Self, VaultError> {
-        let what = "the address of Vault";
+        let what = "the Vault address";
         let given = &config.address;
         let form = || wrong(what, format!("{given:?} is not https://HOST[:PORT]"));
         let uri: Uri = given.parse().map_err(|_| form())?;
@@ -65,10 +65,10 @@ impl Wire {
             .to_owned();
         if secure != config.ca.is_some() {
             let why = match secure {
-                true => "https needs the certificates of the authorities behind Vault's own",
-                false => "without https there are no authorities",
+                true => "https requires a CA certificate file to verify Vault",
+                false => "a CA certificate file can only be used with https",
             };
-            return Err(wrong("the authorities of Vault", why));
+            return Err(wrong("the Vault CA certificates", why));
         }
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
         if uri.authority().is_some_and(|a| a.as_str().ends_with(':')) || port == 0 {
@@ -81,7 +81,7 @@ impl Wire {
             port,
         };
         if !secure && !wire.is_here() {
-            let why = format!("{given:?} is not on this machine, and elsewhere it is https only");
+            let why = format!("{given:?} is not a loopback address, so https is required");
             return Err(wrong(what, why));
         }
         wire.tls()?;
@@ -117,7 +117,7 @@ impl Wire {
             roots.add(root).map_err(|e| failed(e.to_string()))?;
         }
         if roots.is_empty() {
-            return Err(failed("it holds no certificate".to_owned()));
+            return Err(failed("the file contains no certificate".to_owned()));
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
@@ -129,7 +129,7 @@ impl Wire {
 
     async fn connected(&self) -> io::Result<TcpStream> {
         let all = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
-        let mut last = io::Error::other("the name has no address");
+        let mut last = io::Error::other("the host name did not resolve to any address");
         for address in all {
             match self.to(address).await {
                 Ok(stream) => return Ok(stream),
@@ -141,7 +141,7 @@ impl Wire {
 
     async fn to(&self, address: SocketAddr) -> io::Result<TcpStream> {
         if !self.secure && !address.ip().is_loopback() {
-            let why = format!("{address} is not on this machine, and only there it is without TLS");
+            let why = format!("{address} is not a loopback address, so TLS is required");
             return Err(io::Error::other(why));
         }
         let stream = TcpStream::connect(address).await?;
@@ -158,7 +158,7 @@ impl Wire {
     ) -> Result<Request<Full<Bytes>>, Failed> {
         let header = |text: &str| {
             let made = HeaderValue::from_str(text);
-            made.map_err(|_| Failed::Strange("a header cannot be made".to_owned()))
+            made.map_err(|_| Failed::Strange("cannot build a request header".to_owned()))
         };
         let mut secret = header(&token.0)?;
         secret.set_sensitive(true);
@@ -182,7 +182,7 @@ impl Wire {
             None => Bytes::new(),
         };
         let made = request.body(Full::new(body));
-        made.map_err(|_| Failed::Strange("the request cannot be made".to_owned()))
+        made.map_err(|_| Failed::Strange("cannot build the request".to_owned()))
     }
 
     /// Asks, and answers the body of what was answered, if that is a yes.
@@ -229,7 +229,7 @@ where
         let body = Limited::new(body, BODY_MAX).collect().await;
         let body = body.map_err(|e| match e.downcast::<hyper::Error>() {
             Ok(e) => broken(*e),
-            Err(_) => Failed::Strange(format!("its answer has more than {BODY_MAX} bytes")),
+            Err(_) => Failed::Strange(format!("the response is larger than {BODY_MAX} bytes")),
         })?;
         Ok((head, body.to_bytes()))
     };
@@ -245,7 +245,7 @@ where
             let to = head.headers.get(hyper::header::LOCATION);
             let to = to.and_then(|to| to.to_str().ok()).unwrap_or("nowhere");
             Err(Failed::Strange(format!(
-                "it sends on to {}, which is not followed; name the server that answers itself, or what stands before all of them",
+                "the redirect to {} is not followed; use the address of the active server or its load balancer",
                 tame(to)
             )))
         }
@@ -253,7 +253,7 @@ where
         status @ (408 | 412 | 429 | 472 | 473 | 500..) => {
             Err(Failed::Away(format!("{status}: {}", answer::errors(&body))))
         }
-        status @ ..300 => Err(Failed::Strange(format!("its status is {status}"))),
+        status @ ..300 => Err(Failed::Strange(format!("HTTP status {status}"))),
         status => Err(Failed::Refused(status, answer::errors(&body))),
     }
 }

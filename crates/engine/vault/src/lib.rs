@@ -1,8 +1,8 @@
-//! A PKI secrets engine of Vault (or of OpenBao, which speaks the same) that signs certificates: its HTTP interface, as far as that needs
-//! it. What comes back is not believed here: it is certificates, and whoever asked looks at what they say.
+//! Signs certificates with the PKI secrets engine of Vault or OpenBao. Callers must verify them.
 //!
-//! One request is one connection: a member asks twice a day. TLS 1.3 with the authorities of one file; without TLS only on this machine.
-//! Redirects are not followed, answers are bounded, and the token is read again for each request and told to nobody.
+//! Requires TLS 1.3 except on loopback, limits response sizes and never follows redirects. The
+//! token is reread for each request and never logged. Requests are rare, so connections are not
+//! reused.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The client against a stand-in that speaks what Vault documents, over HTTPS.
+//! Tests the client over HTTPS against a mock of Vault's documented API.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ async fn what_it_signs_comes_back_and_the_token_is_read_at_each_use() {
     let vault = Vault::new(within.clone()).unwrap();
     let why = refused(&vault).await.to_string();
     assert!(
-        why.contains("404: no handler for route; see that there is such a mount"),
+        why.contains("404: no handler for route; check that the mount exists"),
         "{why}"
     );
     within.namespace = Some("team/a".to_owned());
@@ -81,7 +81,7 @@ async fn what_it_signs_comes_back_and_the_token_is_read_at_each_use() {
 
 /// What it answers, of which kind that is, and what is said of it.
 fn answers() -> Vec<(Manner, &'static str, &'static str)> {
-    let strange = "not do so as Vault";
+    let strange = "unexpected response";
     let refuse = |status, errors: &[&str]| {
         let errors = errors.iter().map(|e| (*e).to_owned());
         Manner::Refuse(status, errors.collect())
@@ -91,20 +91,28 @@ fn answers() -> Vec<(Manner, &'static str, &'static str)> {
     let head = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "y".repeat(64 << 10));
     let cut = "HTTP/1.1 200 OK\r\ncontent-length: 99\r\n\r\n{";
     let mut all = vec![
-        (refuse(503, &["Vault is sealed"]), "is away", "is sealed"),
-        (refuse(429, &[]), "is away", "it does not say why"),
-        (refuse(400, &[&echo, &long]), "refuses", "token (the token)"),
-        (refuse(403, &[]), "refuses", "vault token lookup"),
+        (
+            refuse(503, &["Vault is sealed"]),
+            "unavailable",
+            "is sealed",
+        ),
+        (refuse(429, &[]), "unavailable", "no reason given"),
+        (
+            refuse(400, &[&echo, &long]),
+            "rejected",
+            "token (the token)",
+        ),
+        (refuse(403, &[]), "rejected", "vault token lookup"),
         (refuse(204, &[]), strange, "204"),
-        (Manner::Giant(1 << 20), strange, "more than 131072 bytes"),
-        (Manner::SendOn, strange, "elsewhere, which is not followed"),
+        (Manner::Giant(1 << 20), strange, "131072 bytes"),
+        (Manner::SendOn, strange, "elsewhere is not followed"),
         (Manner::Raw(head), strange, ""),
         (Manner::Raw("no HTTP\r\n\r\n".to_owned()), strange, ""),
         (Manner::Raw(cut.to_owned()), "", ""),
-        (Manner::Raw(String::new()), "is away", ""),
+        (Manner::Raw(String::new()), "unavailable", ""),
     ];
     for text in ["{", "", "<html>", "{\"data\":{}}", "{\"data\":[]}"] {
-        all.push((Manner::Says(text.to_owned()), strange, "not understood"));
+        all.push((Manner::Says(text.to_owned()), strange, "cannot parse"));
     }
     all
 }
@@ -189,5 +197,5 @@ async fn it_is_spoken_to_with_tls_or_on_this_machine() {
     assert!(at("http://127.0.0.1:8200", true).is_err());
     std::fs::write(dir.path().join("ca.pem"), "none").unwrap();
     let why = at(&stand_in.url(), true).unwrap_err().to_string();
-    assert!(why.contains("holds no certificate"), "{why}");
+    assert!(why.contains("no certificate"), "{why}");
 }

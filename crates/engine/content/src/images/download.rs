@@ -1,4 +1,4 @@
-//! From a digest to an OCI layout on disk: each blob from the other nodes, or else from a registry.
+//! Downloads an image into an OCI layout, trying other nodes before the registry for each blob.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -75,7 +75,7 @@ fn own_platform() -> String {
 fn foreign(its: &str) -> io::Error {
     let ours = own_platform();
     invalid(format!(
-        "it is for {its}, and the node is {ours} (docker build --platform {ours})"
+        "the image is built for {its}, but the node is {ours} (docker build --platform {ours})"
     ))
 }
 
@@ -101,7 +101,7 @@ impl Document {
             .ok()
             .filter(|read: &Self| read.config.is_some() || !read.manifests.is_empty());
         read.ok_or_else(|| {
-            invalid("the registry's answer is no manifest of OCI or of Docker's schema 2")
+            invalid("the registry's response is not an OCI or Docker schema 2 manifest")
         })
     }
 
@@ -157,7 +157,7 @@ impl Download<'_> {
                 json!({"schemaVersion": 2, "manifests": [entry]}).to_string(),
             );
         }
-        Err(invalid("its indexes are too deep in each other"))
+        Err(invalid("the image indexes are nested too deeply"))
     }
 
     fn document(&self, digest: &str) -> io::Result<Vec<u8>> {
@@ -194,7 +194,7 @@ impl Download<'_> {
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         if missing > free / 2 {
             return Err(invalid(format!(
-                "its size is {} MiB packed and more unpacked, and the node's disk has {} MiB free",
+                "the image needs {} MiB compressed plus space to unpack, but the node's disk has {} MiB free",
                 missing >> 20,
                 free >> 20
             )));
@@ -232,7 +232,7 @@ impl Download<'_> {
                     let mut body = open.take().map_or_else(|| repository.blob(sha256, piece.offset), Ok)?;
                     let read = body.by_ref().take(piece.length).read_to_end(&mut data)? as u64;
                     if read < piece.length || piece.offset + read == size && body.read(&mut [0])? > 0 {
-                        return Err(invalid(format!("what came for sha256:{sha256} has another size than the {size} bytes of its manifest")));
+                        return Err(invalid(format!("the size of blob sha256:{sha256} does not match the {size} bytes in its manifest")));
                     }
                     open = Some(body);
                 }

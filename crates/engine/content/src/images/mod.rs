@@ -1,5 +1,5 @@
-//! The images that a node has pulled: an OCI layout for each in `pulled/DIGEST`, whose `name` is there once it is unpacked and is linked to by
-//! whoever runs on it; and in `tags` what the registry said last of each name.
+//! Cache of pulled images. `pulled/DIGEST` is an OCI layout; its `name` file appears after
+//! unpacking and is hard-linked by each user of the image. `tags` caches tag lookups.
 
 mod download;
 

@@ -1,4 +1,5 @@
-//! The pull side of the OCI distribution protocol, for one repository. Nothing that a registry says is believed without a digest or a bound.
+//! OCI distribution client that pulls from one repository. Every response is verified by digest or
+//! limited in size.
 
 use std::io::{self, Read};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -58,7 +59,7 @@ impl Repository {
         let bytes = http::body(response, DOCUMENT_MAX)?;
         match (sha256_of(&bytes[..])?.0, claimed) {
             (real, Some(claimed)) if real != claimed => Err(invalid(format!(
-                "the manifest that came for {which} has another digest than is claimed"
+                "the manifest received for {which} does not match its digest"
             ))),
             (real, _) => Ok((real, bytes)),
         }
@@ -98,10 +99,10 @@ impl Repository {
             let why = match login {
                 _ if e.kind() != io::ErrorKind::PermissionDenied => return e,
                 Ok(Some((user, _))) => {
-                    format!("there is no such image, or the login of {user} is not good for it")
+                    format!("there is no such image, or user {user} does not have access to it")
                 }
                 Ok(None) => {
-                    "there is no such image, or it needs a `docker login` by the node's account"
+                    "there is no such image, or the node's account needs to run `docker login`"
                         .to_owned()
                 }
                 Err(helper) => helper.to_string(),
@@ -133,7 +134,7 @@ impl Repository {
             }
         }
         Err(invalid(format!(
-            "it redirects more than {REDIRECTS_MAX} times"
+            "the registry redirected more than {REDIRECTS_MAX} times"
         )))
     }
 
@@ -141,12 +142,12 @@ impl Repository {
     fn may_go(&self, from: &Url, to: &str) -> io::Result<Url> {
         let url = from
             .join(to)
-            .map_err(|_| invalid("it redirects to what is no URL"))?;
+            .map_err(|_| invalid("the registry redirected to an invalid URL"))?;
         let is_closed = http::is_loopback(&url) && !http::is_loopback(&self.base)
             || matches!(http::address_of(&url), Some(std::net::IpAddr::V4(address)) if address.is_link_local() || address.is_unspecified());
         match is_closed || !["https", self.base.scheme()].contains(&url.scheme()) {
             true => Err(invalid(format!(
-                "it redirects to {}://{}, which is not followed",
+                "the registry redirected to {}://{}, which is not allowed",
                 url.scheme(),
                 url.host_str().unwrap_or_default()
             ))),
@@ -179,7 +180,8 @@ impl Repository {
         };
         let realm = self.may_go(
             &self.base,
-            parameter("realm=").ok_or_else(|| invalid("it does not say who gives tokens"))?,
+            parameter("realm=")
+                .ok_or_else(|| invalid("the registry's authentication challenge has no realm"))?,
         )?;
         let scope = format!("repository:{}:pull", self.name);
         let mut pairs = vec![("scope", scope.as_str())];

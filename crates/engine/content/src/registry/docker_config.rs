@@ -1,4 +1,4 @@
-//! What Docker and Podman keep on this machine: logins, certificates of registries, and mirrors.
+//! Reads registry credentials, certificates and mirrors from Docker and Podman configuration.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

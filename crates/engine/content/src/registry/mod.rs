@@ -1,4 +1,4 @@
-//! OCI registries: what an image's name means, and where it is asked for.
+//! Parses image references and selects the registries and mirrors to pull from.
 
 mod client;
 mod docker_config;
@@ -113,7 +113,7 @@ impl Registries {
                 .ok()
                 .filter(|url| matches!(url.scheme(), "http" | "https"));
             url.map(|url| (registry.to_owned(), url)).ok_or_else(|| {
-                format!("{text:?} is no mirror: expected https://HOST, or REGISTRY=https://HOST")
+                format!("invalid mirror {text:?}: expected https://HOST or REGISTRY=https://HOST")
             })
         };
         let mut mirrors = mirrors.iter().map(mirror).collect::<Result<Vec<_>, _>>()?;
@@ -184,9 +184,7 @@ pub(crate) fn first_of<T>(
         .map(|(host, e)| format!("{host}: {e}"))
         .collect();
     Err(io::Error::other(match said.is_empty() {
-        true => {
-            "its registry is not among those that the node may ask (prismd --registries)".to_owned()
-        }
+        true => "the image's registry is not allowed on this node (prismd --registries)".to_owned(),
         false => said.join("; "),
     }))
 }

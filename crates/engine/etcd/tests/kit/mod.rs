@@ -1,4 +1,4 @@
-//! A real etcd, and stores on it.
+//! Test helpers that start etcd and open stores on it.
 #![allow(dead_code, reason = "each test program uses a part of it")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 

@@ -1,4 +1,4 @@
-//! A way to an etcd that a test can close, or on which answers get lost.
+//! Test proxy that can cut connections to etcd or drop responses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! The one way a store gives up. After a failed write or sync nobody knows what the disk holds: the kernel may have
-//! dropped the data and will report the next sync as a success. So it is not tried again; the process ends, and the
-//! next start reads back what the disk really has.
+//! Exits the process after a failed write or sync. Retrying is unsafe: the kernel may have dropped
+//! the data and still report the next sync as successful.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -15,10 +14,7 @@ pub(crate) fn fatal(what: &str, path: &Path, error: &io::Error) -> ! {
     let cause = error.split(" (os error").next().unwrap_or_default();
     let _said = writeln!(
         io::stderr(),
-        "error: cannot {what} {}: {cause}; the store stops and does not try again, because what the disk holds is no \
-         longer known; what was acknowledged is on disk, the rest may be lost\n  \
-         next: check the disk and its free space, then start it again\n  \
-         more: prismctl explain PRISM-D004",
+        "error: cannot {what} {}: {cause}; the store is stopping because the state of the disk is unknown; acknowledged writes are on disk, others may be lost\n  next: check the disk and its free space, then restart\n  more: prismctl explain PRISM-D004",
         path.display()
     );
     std::process::exit(EXIT_DISK)
@@ -34,8 +30,7 @@ impl Drop for Vital {
             // As above.
             let _said = writeln!(
                 io::stderr(),
-                "error: {} has panicked, which is a defect; the store stops; what was acknowledged is on disk, the rest may \
-                 be lost\n  next: start it again\n  more: prismctl explain PRISM-I001",
+                "error: {} has panicked, which is a bug; the store is stopping; acknowledged writes are on disk, others may be lost\n  next: restart Prism\n  more: prismctl explain PRISM-I001",
                 self.0
             );
             std::process::exit(EXIT_DISK)

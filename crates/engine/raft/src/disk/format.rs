@@ -1,4 +1,4 @@
-//! The version of what is in the directory, and making a new one.
+//! Checks the store's format version and initializes new store directories.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(crate) fn prepare(disk: &Disk, server: u64) -> Result<(), OpenError> {
     let text = str::from_utf8(&bytes).map_err(|_| corrupt("it is not text"))?;
     let mut words = text.split_whitespace();
     if words.next() != Some(NAME) {
-        return Err(corrupt("it does not name a prism store"));
+        return Err(corrupt("it is not the format file of a Prism store"));
     }
     let mut number = || words.next().and_then(|word| word.parse::<u64>().ok());
     let (format, found) = (number(), number());
@@ -38,13 +38,13 @@ pub(crate) fn prepare(disk: &Disk, server: u64) -> Result<(), OpenError> {
                 known: FORMAT,
             });
         }
-        _ => return Err(corrupt("its version is not a number this program knows")),
+        _ => return Err(corrupt("its version is not recognized")),
     }
-    let found = found.ok_or_else(|| corrupt("it does not name its server"))?;
+    let found = found.ok_or_else(|| corrupt("it has no server ID"))?;
     // The whole text is known now: anything else in the file is damage.
     if text != line(found) {
         return Err(corrupt(
-            "it holds more than its name, version, server and checksum",
+            "it contains data other than the name, version, server ID and checksum",
         ));
     }
     if found != server {
@@ -66,12 +66,12 @@ fn make(disk: &Disk, path: &Path, server: u64) -> Result<(), OpenError> {
     // Without the format file there must be nothing that an earlier store wrote: entries come after it.
     for name in ["vote", "snapshot"] {
         if disk.path(name).exists() {
-            let why = format!("it is missing, yet there is a {name} file beside it");
+            let why = format!("it is missing, but the directory contains a {name} file");
             return Err(OpenError::corrupt(path, 0, why));
         }
     }
     let log = disk.log_dir();
-    fs::create_dir_all(&log).map_err(OpenError::io("make", &log))?;
+    fs::create_dir_all(&log).map_err(OpenError::io("create", &log))?;
     make_first_segment(disk, path)?;
     TailFile::make(disk);
     disk.replace_with(&STEPS, path, line(server).as_bytes());

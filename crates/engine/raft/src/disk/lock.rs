@@ -1,4 +1,4 @@
-//! One process at a time: an advisory lock on a file in the directory, which the kernel drops with the process.
+//! Advisory file lock that limits a store to one process and is released on exit.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read, Seek, Write};

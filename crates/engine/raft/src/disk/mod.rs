@@ -1,12 +1,12 @@
-//! The directory of a store: its lock, its format, small checked files, and the one way a file is made durable.
+//! The store directory and durable file replacement.
 //!
 //! ```text
-//! format    one line of text; written last when a store is made, so that its absence means "not made"
+//! format    one line; written last, so its absence means the store is uninitialized
 //! lock      held by the process that has the store open
-//! vote      the vote of this server, replaced as a whole
-//! tail      how far the log is known to be durable, overwritten in place, never synced by itself
-//! snapshot  the state up to some entry, replaced as a whole
-//! log/      the entries, in segments
+//! vote      this server's vote; replaced atomically
+//! tail      known durable end of the log; overwritten in place, never synced separately
+//! snapshot  state up to a log entry; replaced atomically
+//! log/      log segments
 //! ```
 
 mod fatal;
@@ -111,7 +111,7 @@ impl Disk {
         point!("raft.dir.before_make")
             .and_then(|()| fs::create_dir_all(dir))
             .and_then(|()| point!("raft.dir.after_make"))
-            .map_err(OpenError::io("make", dir))?;
+            .map_err(OpenError::io("create", dir))?;
         Ok(Self {
             dir: Arc::from(dir.as_path()),
             sync,
@@ -145,7 +145,7 @@ impl Disk {
             tracing::warn!(
                 file = %path.display(),
                 took_ms = took.as_millis(),
-                "the disk is slow: everything waited for one write to be durable"
+                "the disk is slow: one sync delayed all writes"
             );
         }
     }

@@ -1,5 +1,5 @@
-//! What is done about a full disk: wait. A step that found no room has changed nothing that counts, so it is taken again until
-//! there is some; whoever asks meanwhile is told that the disk is full. Never used for a sync.
+//! Retries operations while the disk is full and reports that condition to callers. Never used for
+//! syncs, which are unsafe to retry.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -40,14 +40,14 @@ impl Room {
             });
             if !full || self.closing.load(Ordering::Relaxed) {
                 if self.full.swap(false, Ordering::Relaxed) {
-                    tracing::info!(file = %path.display(), "there is room on the disk again");
+                    tracing::info!(file = %path.display(), "disk space is available again");
                 }
                 return done;
             }
             if !self.full.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     file = %path.display(),
-                    "the disk is full: the store waits for room; nothing is lost, and what runs goes on"
+                    "the disk is full: the store is waiting for free space; no data is lost and running work continues"
                 );
             }
             std::thread::sleep(AGAIN);

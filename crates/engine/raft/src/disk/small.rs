@@ -1,4 +1,4 @@
-//! Two small files with checksums: the vote, replaced as a whole, and the tail, overwritten in place.
+//! The checksummed `vote` file (replaced atomically) and `tail` file (overwritten in place).
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,4 +1,4 @@
-//! One entry as bytes: length, checksum, entry id, where its write began, then the body. Pure.
+//! Encodes a log entry as length, checksum, entry ID, start of its write, and body.
 
 use openraft::vote::RaftLeaderId;
 
@@ -87,7 +87,7 @@ pub(super) fn peek(bytes: &[u8]) -> Option<Frame> {
 /// # Errors
 /// Says what is wrong with it.
 pub(super) fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
-    let frame = peek(bytes).ok_or("the file ends inside the head of an entry")?;
+    let frame = peek(bytes).ok_or("the file ends inside an entry header")?;
     if frame.len == 0 {
         return Err("there is no entry");
     }
@@ -107,7 +107,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
 pub(super) fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
     let payload: Payload = match body.split_first() {
         Some((&BODY_VERSION, rest)) => {
-            postcard::from_bytes(rest).map_err(|e| format!("an entry does not decode ({e})"))?
+            postcard::from_bytes(rest).map_err(|e| format!("cannot decode an entry ({e})"))?
         }
         Some((version, _)) => return Err(format!("an entry has the unknown version {version}")),
         None => return Err("an entry is empty".to_owned()),

@@ -1,5 +1,4 @@
-//! What is known of the log in memory: where each entry is, and the entries that are not applied yet. Shared between
-//! the writer, which adds to it, and readers. Does no I/O itself.
+//! In-memory index of log positions and unapplied entries, shared by the writer and readers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;

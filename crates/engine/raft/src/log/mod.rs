@@ -1,12 +1,7 @@
-//! The log on disk, in segments `log/00000000000000000001.seg` and on.
+//! The Raft log, stored as segment files with a header and one frame per entry.
 //!
-//! A segment is a header (`segment`) and then frames (`frame`), one for each entry. One thread (`writer`) does all
-//! writing: it takes what has piled up, writes it with one call, syncs once, notes the tail, and reports. Entries that
-//! are not applied yet are also held in memory (`index`), from where the state machine reads them.
-//!
-//! Opening (`recover`) reads every frame. What is bad is either a torn end that nobody was told of, and is cut off,
-//! or damage, and is refused: it is damage when it lies below the noted tail, when a segment follows, or when a frame
-//! behind it says that it was written after everything up to there was durable.
+//! Recovery truncates an unacknowledged torn write. A bad frame counts as corruption instead if it
+//! precedes the recorded tail, another segment follows, or a later frame proves it was durable.
 
 mod frame;
 mod index;

@@ -1,5 +1,4 @@
-//! Reads a segment from front to back through a small window, so that opening a store costs no memory. Used only while
-//! a log is opened.
+//! Reads a segment sequentially through a small buffer to bound memory use during recovery.
 
 use std::fs::File;
 use std::io;

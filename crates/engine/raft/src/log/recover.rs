@@ -1,5 +1,4 @@
-//! Opening a log: reads every frame of every segment, cuts off a torn end, refuses damage. Runs before anything else
-//! touches the log.
+//! Validates every log frame on open, truncating torn writes and rejecting corruption.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
@@ -41,7 +40,7 @@ pub(crate) fn recover(
     }
     // The very first entry is written before the first vote.
     if vote.is_none() && last.is_some_and(|id| id.index > 0) {
-        let why = "it is missing, yet the log holds entries that were voted for";
+        let why = "it is missing, but the log contains entries from an elected leader";
         return Err(OpenError::corrupt(&disk.path("vote"), 0, why));
     }
     let active = scan.active()?;
@@ -117,7 +116,7 @@ impl<'a> Scan<'a> {
                 return Err(OpenError::corrupt(
                     &path,
                     16,
-                    "it is the file of another segment",
+                    "its header belongs to a different segment",
                 ));
             }
             if header.reset {
@@ -200,7 +199,7 @@ impl<'a> Scan<'a> {
                 }
             };
             if frame.id.index != next || Some(frame.id) <= self.last {
-                let why = format!("entry {next} should be here, but it is {}", frame.id.index);
+                let why = format!("expected entry {next}, found {}", frame.id.index);
                 return Err(OpenError::corrupt(path, at, why));
             }
             if let Some(version) = body.first().filter(|v| **v != BODY_VERSION) {
@@ -260,7 +259,7 @@ impl<'a> Scan<'a> {
         tracing::warn!(
             file = %path.display(),
             offset = at,
-            "cut off an unfinished write of at most {} bytes that was never acknowledged",
+            "truncated an incomplete write of at most {} bytes that was never acknowledged",
             rest.len()
         );
         let file = segment::open(path);
@@ -277,7 +276,7 @@ impl<'a> Scan<'a> {
     fn active(&self) -> Result<Active, OpenError> {
         let Some((number, held)) = self.segments.last_key_value() else {
             let dir = self.disk.log_dir();
-            return Err(OpenError::corrupt(&dir, 0, "it holds no segment"));
+            return Err(OpenError::corrupt(&dir, 0, "it contains no log segment"));
         };
         let path = segment::path(self.disk, *number);
         let room = match segment::set_room(self.disk, &held.file, self.end) {

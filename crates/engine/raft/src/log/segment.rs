@@ -1,4 +1,4 @@
-//! A segment file: its name, its header, making one, and its place in the order of segments.
+//! Names, headers, creation and ordering of log segment files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -163,7 +163,7 @@ pub(crate) fn make_first_segment(disk: &Disk, format: &Path) -> Result<(), OpenE
         let bytes = fs::read(&old).map_err(OpenError::io("read", &old))?;
         let entries = bytes.iter().skip(SEGMENT_HEADER).any(|b| *b != 0);
         if number != 1 || entries {
-            let why = format!("it is missing, yet {} holds entries", old.display());
+            let why = format!("it is missing, but {} contains entries", old.display());
             return Err(OpenError::corrupt(format, 0, why));
         }
         fs::remove_file(&old).map_err(OpenError::io("remove", &old))?;

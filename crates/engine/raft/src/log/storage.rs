@@ -1,4 +1,4 @@
-//! The log as consensus sees it: appends go to the log thread, reads come from memory or from disk.
+//! Implements openraft's log storage. Appends go to the writer thread; reads use memory or disk.
 
 use std::fmt::Debug;
 use std::fs::File;

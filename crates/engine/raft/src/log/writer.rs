@@ -1,5 +1,5 @@
-//! The log thread: the only one that writes to the log and the vote. Takes what has piled up, writes it with one call
-//! and one sync, then reports. Orders are carried out in the order they were given.
+//! The only thread that writes the log and vote. Handles requests in order and batches them into
+//! one write and sync.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

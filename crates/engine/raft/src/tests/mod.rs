@@ -1,5 +1,4 @@
-//! Tests that need the inside of the crate. Here: a disk that fails, with the store in a child process, because that is
-//! what ends.
+//! Tests disk failures. The store runs in a child process because these failures make it exit.
 
 mod storage;
 

@@ -1,5 +1,4 @@
-//! The log and the state machine by themselves: the suite of the consensus library, and the orders that only a cluster
-//! of several servers gives (cut, purge ahead of the log), each followed by opening the directory again.
+//! Runs openraft's storage suite and tests that truncation and purging survive reopening.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Servers in one process, with pipes between them that can be cut. Also for the tests of what uses the store.
+//! In-process test cluster with links that can be cut. Also used by tests of dependent crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

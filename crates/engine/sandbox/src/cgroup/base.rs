@@ -1,8 +1,5 @@
-//! Where in the tree of cgroup v2 this process may make groups, and who has to make room for them.
-//!
-//! That is the topmost group on the way to its own that it may write: for root the root of the tree, in a container the container's,
-//! for an ordinary account what systemd has delegated to its user manager. What runs is in groups of its own there, and all
-//! supervisors are in one, which a service that is stopped or restarted would take with it otherwise.
+//! Finds the topmost writable cgroup v2 ancestor and prepares it for child cgroups. Runs and
+//! supervisors get separate cgroups there so that stopping the service does not kill them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,7 +34,7 @@ pub fn find(root: &Path) -> Result<PathBuf, String> {
         match way.next() {
             Some("..") | None => {
                 return Err(format!(
-                    "no group between {} and this process's own may be written",
+                    "no writable cgroup between {} and this process's cgroup",
                     root.display()
                 ));
             }
@@ -60,7 +57,7 @@ fn is_writable(group: &Path) -> bool {
 pub fn make_parent(root: &Path, instance: &str) -> Result<PathBuf, String> {
     let base = find(root)?;
     let parent = base.join(OURS).join(instance);
-    fs::create_dir_all(&parent).map_err(|e| format!("make {}: {e}", parent.display()))?;
+    fs::create_dir_all(&parent).map_err(|e| format!("create {}: {e}", parent.display()))?;
     let mine = processors::mine();
     hand_down(&base);
     hand_down(&base.join(OURS));

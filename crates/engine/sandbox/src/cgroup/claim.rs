@@ -1,9 +1,6 @@
-//! Which instances' groups are still somebody's, and the end of those that are not.
-//!
-//! Groups outlive a supervisor that is killed, so that the next one of its data directory finds what ran. Where there is no next one,
-//! they would stay until the host restarts, and each costs the kernel memory and time: with every mount it makes room in each group
-//! that limits memory. So a supervisor holds a lock (`flock`) on its parent group's directory, which the kernel lets go with its
-//! last process, and each that starts removes the empty groups of those whose lock is free.
+//! Removes abandoned cgroups, which cost kernel memory and slow down mounts. Cgroups outlive a
+//! killed supervisor for recovery, so each supervisor holds a `flock` on its parent cgroup and, at
+//! startup, removes empty cgroups whose lock is free.
 
 use std::fs::{self, File};
 use std::io;

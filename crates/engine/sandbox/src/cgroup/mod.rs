@@ -1,6 +1,5 @@
-//! Limits and counts of everything in a run together, by whichever generation of cgroups the host has.
-//!
-//! Groups are pooled: making and removing them is much of what a sandbox costs. A pooled group keeps its files open.
+//! Resource limits and accounting with cgroup v1 or v2. Cgroups are pooled with their files open
+//! because creating and removing them is a large part of a sandbox's cost.
 
 mod base;
 mod claim;
@@ -323,8 +322,7 @@ fn sweep(driver: &dyn Driver) {
 }
 
 /// What is lost without sets of processors.
-const NO_SETS: &str =
-    "a run that is always at its cpu limit is not kept off its neighbours' processors";
+const NO_SETS: &str = "tasks that saturate their CPU limit are not pinned to separate CPUs";
 
 /// Processors, in order, as the kernel lists them: `0,2-4`.
 fn list(cpus: &[usize]) -> String {

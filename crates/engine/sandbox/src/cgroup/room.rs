@@ -1,5 +1,4 @@
-//! The groups that this process is in, and that are not Prism's: a container's, a service's, those above them. What they allow, and how
-//! often their limits were hit.
+//! Reads the limits and limit events of enclosing cgroups, such as a container's or service's.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Cgroups of the first generation: a tree per controller. A process joins the ones that matter for it.
+//! Cgroup v1 driver. Each controller has its own hierarchy, and a process joins those it needs.
 
 use std::collections::HashSet;
 use std::fs;
@@ -63,7 +63,7 @@ impl V1 {
                 .find(|(_, options)| options.split(',').any(|o| o == controller))
                 .ok_or_else(|| format!("no cgroup controller {controller:?} is mounted"))?;
             let dir = at.join("prism").join(instance);
-            fs::create_dir_all(&dir).map_err(|e| format!("make {}: {e}", dir.display()))?;
+            fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
             Ok(dir)
         };
         let memory = tree("memory")?;
@@ -148,7 +148,7 @@ impl V1 {
             return Err("this host has no cgroup controller \"cpu\"".into());
         };
         let dir = cpu.join(name);
-        make_dir(&dir).map_err(|e| format!("make {}: {e}", dir.display()))?;
+        make_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
         let (quota, period) = super::quota(milli);
         write(&dir.join("cpu.cfs_period_us"), &period.to_string())?;
         write(&dir.join("cpu.cfs_quota_us"), &quota.to_string())
@@ -159,7 +159,7 @@ impl V1 {
             return Err("this host has no cgroup controller \"blkio\"".into());
         };
         let dir = io.join(name);
-        make_dir(&dir).map_err(|e| format!("make {}: {e}", dir.display()))?;
+        make_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
         for disk in &self.disks {
             for file in [
                 "blkio.throttle.read_bps_device",
@@ -486,7 +486,7 @@ impl Driver for V1 {
             line(
                 "cpu",
                 self.cpu.as_ref(),
-                "runs with a cpu limit are refused; mount the cpu controller",
+                "tasks and sandboxes with a CPU limit are rejected; mount the cpu controller",
             ),
             line(
                 "cpuset",
@@ -496,7 +496,7 @@ impl Driver for V1 {
             line(
                 "io",
                 self.io.as_ref(),
-                "runs with an io limit are refused; mount the blkio controller",
+                "tasks and sandboxes with an I/O limit are rejected; mount the blkio controller",
             ),
         ]
     }

@@ -1,4 +1,4 @@
-//! Cgroups of the second generation: one tree, and processes are cloned straight into their group.
+//! Cgroup v2 driver. Processes are cloned directly into their cgroup.
 
 use std::fs;
 use std::io::{self, Write};
@@ -13,7 +13,7 @@ use prism_sys::process;
 use super::claim::{self, Claim};
 use super::{Driver, Group, Outcome, base, wanted};
 
-const HAND_DOWN: &str = "hand the controller down: for accounts `sudo systemctl edit user@.service`, with Delegate=yes beneath [Service]";
+const HAND_DOWN: &str = "delegate the controller: for non-root users, run `sudo systemctl edit user@.service` and add Delegate=yes under [Service]";
 
 /// Order of a group's open files.
 const DIRECTORY: usize = 0;
@@ -60,9 +60,7 @@ impl V2 {
             None => Ok(driver),
             Some(missing) => {
                 driver.remove_parent();
-                Err(format!(
-                    "the cgroup tree hands down no {missing} controller"
-                ))
+                Err(format!("the {missing} cgroup controller is not delegated"))
             }
         }
     }
@@ -155,7 +153,7 @@ impl Driver for V2 {
                 write(&dir.join("cpu.max"), &format!("{} {period}", or_max(quota)))?;
             }
             if io != 0 && !self.has("io") {
-                return Err("this host hands down no cgroup controller \"io\"".into());
+                return Err("the cgroup controller \"io\" is not delegated on this host".into());
             }
             if io != 0 || before.is_some_and(|old| old.3 != 0) {
                 limit_disks(&dir.join("io.max"), io)?;
@@ -313,8 +311,8 @@ impl Driver for V2 {
             .map(|c| {
                 let lost = match *c {
                     "cpuset" => format!("{}; {HAND_DOWN}", super::NO_SETS),
-                    "cpu" => format!("no limit on processor time; {HAND_DOWN}"),
-                    c => format!("runs with a limit of {c} are refused; {HAND_DOWN}"),
+                    "cpu" => format!("CPU limits are not enforced; {HAND_DOWN}"),
+                    c => format!("tasks and sandboxes with {c} limits are rejected; {HAND_DOWN}"),
                 };
                 super::capability(c, &self.parent, self.has(c), &lost)
             })

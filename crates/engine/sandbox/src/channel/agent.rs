@@ -1,4 +1,5 @@
-//! The far end of a channel. It shares the sandbox's files, network and users, but not its processes: nothing in there can see it.
+//! Sandbox side of a channel. Joins the mount, network and user namespaces but not the PID
+//! namespace, so sandboxed processes cannot see it.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -140,10 +141,7 @@ fn left_behind(clashes: &[String]) -> String {
     if named.len() < clashes.len() {
         named.push(format!("and {} more", clashes.len() - named.len()));
     }
-    format!(
-        "{}; all that has no such trouble was copied",
-        named.join("; ")
-    )
+    format!("{}; all other files were copied", named.join("; "))
 }
 
 fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Result<Ready> {
@@ -157,9 +155,5 @@ fn connect(port: u16) -> io::Result<TcpStream> {
     at(Ipv4Addr::LOCALHOST.into())
         .or_else(|first| at(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))
         .or_else(|first| at(Ipv4Addr::new(127, 0, 1, 1).into()).map_err(|_| first))
-        .map_err(|e| {
-            io::Error::other(format!(
-                "nothing answers on port {port} in the sandbox: {e}"
-            ))
-        })
+        .map_err(|e| io::Error::other(format!("cannot connect to port {port} in the sandbox: {e}")))
 }

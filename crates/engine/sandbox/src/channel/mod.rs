@@ -1,5 +1,5 @@
-//! Channels: streams of bytes between the node and a running sandbox. Each is opened by a short-lived process of this program that has
-//! entered the sandbox and has no more rights than its root ([`agent`]), so a path means what it means in there.
+//! Byte streams between the node and a running sandbox. A short-lived helper ([`agent`]) opens each
+//! one from inside, with the sandbox's view of paths and only its root user's privileges.
 
 mod agent;
 
@@ -71,7 +71,7 @@ impl Drop for Agent {
 }
 
 fn failed(e: io::Error) -> RuntimeError {
-    RuntimeError::Unavailable(format!("the process that reaches into the sandbox: {e}"))
+    RuntimeError::Unavailable(format!("the sandbox channel helper failed: {e}"))
 }
 
 /// Opens a channel into the sandbox whose root is `/proc/<pid>/root`. Blocking.

@@ -1,4 +1,4 @@
-//! Device files of the host in a run's `/dev`, which is then its own and not the template's.
+//! Builds a private `/dev` for a run that needs host devices.
 
 use std::fs::{self, Metadata};
 use std::io;

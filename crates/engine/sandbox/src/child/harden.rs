@@ -1,4 +1,4 @@
-//! The last steps before a program runs: no privilege, no way to get any, and few system calls.
+//! Drops privileges and restricts system calls just before exec.
 
 use std::os::fd::AsFd;
 
@@ -65,7 +65,7 @@ pub fn lock_as(ctx: &Context<'_>, user: &User) -> Step<()> {
 
 fn load_filter(ctx: &Context<'_>) -> Step<()> {
     if !ctx.filter.is_empty() {
-        filter::load(ctx.filter).step("load the system call filter")?;
+        filter::load(ctx.filter).step("load the seccomp filter")?;
     }
     Ok(())
 }
@@ -85,5 +85,5 @@ fn confine(abi: u32, scoped: bool) -> Step<()> {
         0
     };
     let root = std::fs::File::open("/").step("open the root")?;
-    landlock::restrict(abi, root.as_fd(), governed, allowed, scope).step("confine by landlock")
+    landlock::restrict(abi, root.as_fd(), governed, allowed, scope).step("apply the Landlock rules")
 }

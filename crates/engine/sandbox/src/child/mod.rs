@@ -1,8 +1,6 @@
-//! What happens between fork and exec: the first process of a sandbox, the helper that starts a program in a running sandbox, and
-//! a plain child of the host. The order of the steps is the security of the thing; each says what failed if it fails.
-//!
-//! Runs in children of the supervisor only, which have one thread: forked ones, or such as work in a maker's memory
-//! ([`crate::maker`]) until they become a program of their own.
+//! Setup between fork and exec for sandboxes, commands in sandboxes and unsandboxed processes.
+//! Security depends on the order of the steps. Runs only in single-threaded children of the
+//! supervisor.
 
 mod devices;
 mod harden;
@@ -273,8 +271,9 @@ fn move_in(
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
-    process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the users")?;
-    creds::become_root_inside(ctx.user.is_some() && has_volumes).step("become root inside")?;
+    process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
+    creds::become_root_inside(ctx.user.is_some() && has_volumes)
+        .step("become root in the sandbox")?;
     root::finish(launch);
     program::enter(launch.program.as_ref(), files)?;
     process::die_with_parent();
@@ -314,7 +313,8 @@ fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<()> {
     let sources = root::open(ctx, place, launch)?;
     network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
-    process::join(ctx.proof, template, libc::CLONE_NEWNS).step("join the template")?;
+    process::join(ctx.proof, template, libc::CLONE_NEWNS)
+        .step("join the template mount namespace")?;
     process::unshare(ctx.proof, UNSHARED).step("make namespaces")?;
     root::build(ctx, place, launch, &sources)?;
     mounts::set_hostname(&launch.hostname).step("set the host name")
@@ -341,7 +341,7 @@ fn wait_for(
             }))
         };
     let status = loop {
-        let end = reap(true)?.ok_or("the program is gone without an exit status")?;
+        let end = reap(true)?.ok_or("the program disappeared without an exit status")?;
         if end.pid == pid {
             break end.status;
         }
@@ -507,7 +507,7 @@ pub fn enter_sandbox(
     creds::umask(0);
     join_group(ctx.grouped, joins)?;
     join_sandbox(ctx, init)?;
-    creds::become_root_inside(false).step("become root inside")?;
+    creds::become_root_inside(false).step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
     let (user, program) = &user::of(program)?;
     program::enter(Some(program), &[])?;
@@ -542,5 +542,5 @@ fn join_sandbox(ctx: &Context<'_>, init: u32) -> Step<()> {
     // The sandbox's own was made before its cgroup: the path in it would tell of the host.
     process::unshare(ctx.proof, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
     root::add_terminals()?;
-    process::join(ctx.proof, target.as_fd(), libc::CLONE_NEWUSER).step("join the users")
+    process::join(ctx.proof, target.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")
 }

@@ -1,4 +1,5 @@
-//! The network namespace of a sandbox: its slot's, unless it has a relay, or connections of an earlier run still hold their ports there, as they do for a minute.
+//! Selects a sandbox's network namespace. Reuses the pooled one unless the sandbox has a relay or a
+//! previous run's connections still hold ports.
 
 use std::fs::{self, File};
 use std::io;
@@ -28,7 +29,7 @@ impl Sockets {
 /// Enters it, while the host's `/proc` is still seen.
 pub fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &prism_runtime::Launch) -> Step<()> {
     let net = place.net.ok_or("no network namespace")?;
-    process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network")?;
+    process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
     if launch.network().is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
         process::unshare(ctx.proof, libc::CLONE_NEWNET).step("make namespaces")?;
         mounts::loopback_up().step("bring the loopback up")?;

@@ -1,5 +1,5 @@
-//! The working directory of a plain run that has one of its own: what `/work` is in a sandbox, with copies of the files that were sent, and a
-//! place for temporary files beside it.
+//! Prepares an unsandboxed task's equivalent of `/work`, with uploaded files and a temporary
+//! directory.
 
 use std::fs;
 use std::io;
@@ -22,7 +22,7 @@ pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program
 pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program> {
     let (work, temporary) = (scratch.join("work"), scratch.join("tmp"));
     for dir in [&work, &temporary] {
-        fs::create_dir_all(dir).step(format_args!("make directory {}", dir.display()))?;
+        fs::create_dir_all(dir).step(format_args!("create directory {}", dir.display()))?;
     }
     // The topmost layer comes last and wins.
     for layer in launch.laid_over().rev() {
@@ -45,7 +45,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     let text = |path: &Path| path.to_str().map(str::to_owned);
     let (work, temporary) = text(&work)
         .zip(text(&temporary))
-        .ok_or("the path of the working directory is no text")?;
+        .ok_or("the working directory path is not valid UTF-8")?;
     let mut program = program.clone();
     if program.cwd.is_empty() {
         program.cwd.clone_from(&work);
@@ -60,7 +60,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     let names_it = |told: &String| work_paths(told).any(|(_, name)| is_ours(name));
     if !short_path::is_one_word(Path::new(&work)) && program.argv.iter().any(names_it) {
         return Err(format!(
-            "its command names /work, which is {work:?} here, and no link with a plain name can be made in /tmp: write relative paths"
+            "the command uses /work, which is {work:?} here, and a shell-safe link to it cannot be created in /tmp: use relative paths"
         ));
     }
     let pairs = program.env.iter();
@@ -83,7 +83,7 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
         return match volume.at == volume.path || leads_there() {
             true => Ok(()),
             false => Err(format!(
-                "{} is to be seen at {}, and a plain process sees the machine's own: use a place in the working directory",
+                "cannot mount {} at {} for an unsandboxed process: use a path in the working directory",
                 volume.path.display(),
                 volume.at.display()
             )),

@@ -1,5 +1,5 @@
-//! Where the process numbers of a task begin. Programs name files by theirs (`tmp.$$`) and seed random numbers with it, and in a new pid
-//! namespace each task's would be 2.
+//! Varies the first PID of each task. Programs use PIDs for file names and random seeds, and every
+//! task would otherwise be PID 2.
 
 use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

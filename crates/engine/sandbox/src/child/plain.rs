@@ -1,4 +1,4 @@
-//! A plain child of the host, in the namespaces of whoever has forked it.
+//! Starts an unsandboxed process in its parent's namespaces.
 
 use std::os::fd::{AsFd, BorrowedFd};
 
@@ -36,10 +36,12 @@ pub fn plain(
         let mut plan = program::plan(at_home.as_ref().unwrap_or(program))?;
         plan.entry = Some(entry);
         plan.die_with_parent = true;
-        let begun = begun.as_ref().ok_or("no pipe for the news of the start")?;
+        let begun = begun
+            .as_ref()
+            .ok_or("the start notification pipe is missing")?;
         program::place(begun.as_fd(), stdio, program.tty, None, true)?;
         each.set_open_files()?;
-        prism_sys::stdio::close_on_exec(WAKE).step("prepare the news of the start")?;
+        prism_sys::stdio::close_on_exec(WAKE).step("prepare the start notification pipe")?;
         entry.await_release();
         let error = process::exec(proof, &plan);
         Err(program::why_here(program, &error))

@@ -1,4 +1,4 @@
-//! A program on its way into the world: its directory, its files, its streams, and where it is found.
+//! Prepares a program's working directory, files and streams, and explains exec failures.
 
 use std::borrow::Cow;
 use std::fs;
@@ -41,11 +41,11 @@ pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
             .recursive(true)
             .mode(0o755)
             .create(dir)
-            .step(format_args!("make working directory {dir}"))?;
+            .step(format_args!("create working directory {dir}"))?;
         std::env::set_current_dir(dir).step(format_args!("enter working directory {dir}"))?;
     }
     // A directory that is not beneath the root any more has no name (CVE-2024-21626).
-    let name = std::env::current_dir().step("name the working directory")?;
+    let name = std::env::current_dir().step("get the working directory")?;
     if !name.is_absolute() {
         return Err("the working directory is outside the root".into());
     }
@@ -57,12 +57,12 @@ fn write_file(file: &InlineFile) -> Step<()> {
     let plain = path.components().all(|c| matches!(c, Component::Normal(_)));
     if !plain || file.path.is_empty() {
         return Err(format!(
-            "file {:?} is not beneath the working directory",
+            "file {:?} is outside the working directory",
             file.path
         ));
     }
     if let Some(parent) = path.parent().filter(|p| !p.as_os_str().is_empty()) {
-        fs::create_dir_all(parent).step(format_args!("make the directory of {:?}", file.path))?;
+        fs::create_dir_all(parent).step(format_args!("create the directory of {:?}", file.path))?;
     }
     fs::OpenOptions::new()
         .write(true)
@@ -82,7 +82,7 @@ pub fn path_of(program: &Program) -> &str {
 
 /// Everything that the exec needs, allocated.
 pub fn plan(program: &Program) -> Step<process::Plan> {
-    let name = program.argv.first().ok_or("the program has no name")?;
+    let name = program.argv.first().ok_or("the program name is empty")?;
     let paths: Vec<String> = if name.contains('/') {
         vec![name.clone()]
     } else {
@@ -112,13 +112,13 @@ pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> String 
     match error.raw_os_error() {
         Some(libc::ENOENT) => missing(name, path, dir),
         Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => format!(
-            "program may not be run: {name}, as its file system is mounted noexec; {}",
+            "program is not executable: {name} is on a file system mounted noexec; {}",
             hints::ELSEWHERE
         ),
         Some(libc::EACCES) if is_closed_to_others(name, path, dir) => format!(
-            "program may not be run: {name} is closed to others, and a sandbox has of the machine's programs only what everybody may use: chmod -R o+rX what was installed"
+            "program is not executable: {name} must be accessible to all users to run in a sandbox: run chmod -R o+rX on its installation directory"
         ),
-        Some(libc::EACCES) => format!("program may not be run: {name}"),
+        Some(libc::EACCES) => format!("program is not executable: {name}"),
         Some(libc::ENOEXEC) => format!("not a program (no #! line and no known format): {name}"),
         _ => format!("start {name}: {error}"),
     }
@@ -159,12 +159,12 @@ fn missing(name: &str, path: &str, from: &Path) -> String {
             return not_found(name);
         };
         let unexpanded = match path.contains('$') {
-            true => " (`$` in a variable is not replaced)",
+            true => " (`$` is not expanded in environment variables)",
             false => "",
         };
         let folder = usual.parent().unwrap_or(&usual).display();
         return format!(
-            "{}; the PATH that it was given lacks {folder}{unexpanded}",
+            "{}; the configured PATH does not include {folder}{unexpanded}",
             not_found(name)
         );
     };
@@ -180,24 +180,24 @@ fn missing(name: &str, path: &str, from: &Path) -> String {
                 .last()
                 .unwrap_or_default();
             let target = target.display();
-            return format!("program not found: {name} is a link to {target}, which is not there");
+            return format!(
+                "program not found: {name} is a link to {target}, which does not exist"
+            );
         }
     }
     let line = first.split(|b| *b == b'\n').next().unwrap_or_default();
     let Some(interpreter) = line.strip_prefix(b"#!") else {
-        return format!(
-            "{name} was built for another system: the loader that it names is not there"
-        );
+        return format!("{name} was built for another system: its dynamic loader is missing");
     };
     let interpreter = String::from_utf8_lossy(interpreter);
     if interpreter.ends_with('\r') {
         return format!(
-            "the lines of {name} end as on Windows (CR LF), which the kernel takes for a part of the program's name: save it with LF"
+            "{name} has Windows line endings (CR LF), which break its #! line: save it with LF line endings"
         );
     }
     let interpreter = interpreter.split_whitespace().next().unwrap_or_default();
     format!(
-        "program not found: {interpreter}, which the first line of {name} names; a sandbox sees the /usr of its machine, or an image"
+        "program not found: {interpreter}, which is the #! interpreter of {name}; a sandbox sees only the host's /usr or its image"
     )
 }
 
@@ -226,7 +226,8 @@ pub fn place(
             let _ =
                 rustix::termios::tcsetattr(&slave, rustix::termios::OptionalActions::Now, &modes);
         }
-        stdio::send_fd(socket.as_fd(), master.as_fd()).step("hand the terminal over")?;
+        stdio::send_fd(socket.as_fd(), master.as_fd())
+            .step("pass the terminal to the supervisor")?;
         let copy = |fd: BorrowedFd<'_>| stdio::copy_above(fd, 10).step("copy the terminal");
         ends = [
             Some(copy(slave.as_fd())?),
@@ -249,15 +250,15 @@ pub fn place(
         high.push(stdio::copy_above(fd.as_fd(), 10).step("move a stream")?);
     }
     for (number, fd) in (0..).zip(&high) {
-        stdio::place(fd.as_fd(), number).step("place a stream")?;
+        stdio::place(fd.as_fd(), number).step("redirect a standard stream")?;
     }
-    stdio::place(wake.as_fd(), WAKE.unsigned_abs()).step("place the wake-up descriptor")?;
+    stdio::place(wake.as_fd(), WAKE.unsigned_abs()).step("duplicate the wake-up descriptor")?;
     let mut first = WAKE.unsigned_abs() + 1;
     if let Some(keep) = keep {
-        stdio::place(keep.as_fd(), KEPT).step("place a descriptor")?;
-        stdio::close_on_exec(KEPT.cast_signed()).step("mark a descriptor")?;
+        stdio::place(keep.as_fd(), KEPT).step("duplicate a descriptor")?;
+        stdio::close_on_exec(KEPT.cast_signed()).step("set close-on-exec")?;
         if !for_long {
-            stdio::close_on_exec(WAKE).step("mark a descriptor")?;
+            stdio::close_on_exec(WAKE).step("set close-on-exec")?;
         }
         std::mem::forget(keep);
         first = KEPT + 1;
@@ -265,5 +266,5 @@ pub fn place(
     // Their numbers are closed by the range below, together with all that the supervisor had open.
     high.into_iter().for_each(std::mem::forget);
     std::mem::forget(wake);
-    stdio::close_range(first, u32::MAX).step("close what was inherited")
+    stdio::close_range(first, u32::MAX).step("close inherited descriptors")
 }

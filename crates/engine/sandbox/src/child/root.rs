@@ -1,8 +1,6 @@
-//! The root file system of a sandbox: layers, scratch space, `/usr` of the host, `/dev`, `/proc`, and the change of root.
-//!
-//! What comes from the host is opened first, from outside. The rest happens in a copy of the template's mount namespace, where
-//! the host's tree is not: nothing in an image can lead to it. Targets inside the new root are still checked to be real
-//! directories, because an image may hold links to anywhere in the template.
+//! Builds a sandbox's root file system. Host sources are opened first; the rest runs in a copy of
+//! the template's mount namespace, where the host is unreachable. Mount targets must be real
+//! directories because images can contain arbitrary symlinks.
 
 use std::fs;
 use std::io;
@@ -46,7 +44,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
     // One more is kept for the skeleton.
     if count >= MAX_LAYERS {
         return Err(format!(
-            "{count} layers, at most {} are possible",
+            "{count} layers exceed the limit of {}",
             MAX_LAYERS - 1
         ));
     }
@@ -88,9 +86,10 @@ fn detach(ctx: &Context<'_>, from: &Path, read_only: bool, place: &Place<'_>) ->
 
 /// Builds the root, in a new copy of the template's mount namespace.
 pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
-    sources.devices.add().step("show its devices")?;
+    sources.devices.add().step("mount the devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
-    creds::act_on_files_as(place.base, place.base).step("act as root inside")?;
+    creds::act_on_files_as(place.base, place.base)
+        .step("access files as the sandbox's root user")?;
     scratch(place, launch, sources)?;
     upper(launch)?;
     overlay(ctx, place, launch, sources)?;
@@ -165,7 +164,7 @@ fn upper(launch: &Launch) -> Step<()> {
     for (dir, mode) in ALWAYS.iter().chain(more) {
         match fs::DirBuilder::new().mode(*mode).create(dir) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(format!("make {dir} in the scratch space: {e}"));
+                return Err(format!("create {dir} in the scratch space: {e}"));
             }
             _ => {}
         }
@@ -254,7 +253,7 @@ fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sour
     }
     mounted.map_err(|e| match e.raw_os_error() {
         Some(libc::EINVAL) if on_disk => {
-            "the file system that the data directory is on can carry no overlay; in a container put it on a volume (prismd --data-dir; prismctl doctor says where it is)".to_owned()
+            "the data directory's file system does not support overlayfs; in a container, put it on a volume (prismd --data-dir; prismctl doctor shows the path)".to_owned()
         }
         _ => format!("mount the root overlay: {e}"),
     })
@@ -282,7 +281,7 @@ fn real_directory(name: &str) -> Step<()> {
         real_directory(parent)?;
     }
     let meta = fs::symlink_metadata(Path::new(MERGED).join(name))
-        .step(format_args!("look at /{name} of the image"))?;
+        .step(format_args!("stat /{name} of the image"))?;
     if meta.is_dir() {
         Ok(())
     } else {

@@ -1,4 +1,4 @@
-//! Commands of another user than the sandbox's root, and the `sudo` that leads back.
+//! Runs commands as a non-root sandbox user and provides `sudo`.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, IsTerminal, Read};
@@ -168,7 +168,7 @@ impl User {
             .and_then(|()| thread::set_thread_groups(&self.groups))
             .and_then(|()| thread::set_thread_res_gid(gid, gid, gid))
             .and_then(|()| thread::set_thread_res_uid(uid, uid, uid))
-            .step("sandboxes of this server have no user but root (prismctl doctor says how to get more)")?;
+            .step("sandboxes on this server support only the root user (prismctl doctor shows how to enable others)")?;
         process::set_dumpable(false);
         let ids = CapabilitySet::SETUID | CapabilitySet::SETGID;
         thread::set_capabilities(
@@ -183,6 +183,6 @@ impl User {
             ids.iter()
                 .try_for_each(|one| thread::configure_capability_in_ambient_set(one, true))
         })
-        .step("keep the way back to root")
+        .step("keep the capabilities for sudo")
     }
 }

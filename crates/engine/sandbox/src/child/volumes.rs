@@ -1,4 +1,4 @@
-//! Folders and files of the host that a run sees in its root.
+//! Mounts host files and directories into a sandbox.
 
 use std::fs;
 use std::io;
@@ -104,7 +104,7 @@ fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
         return Ok(());
     }
     Err(format!(
-        "show {}: it belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with `isolation: none`",
+        "cannot mount {}: it belongs to ID {id}, and sandboxes started by root only map IDs below {IDS}: run as its owner or with `isolation: none`",
         volume.path.display()
     ))
 }
@@ -114,15 +114,15 @@ fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) ->
     let path = volume.path.display();
     let why = match refused.raw_os_error() {
         Some(libc::ENOSYS) => "before Linux 5.12",
-        _ => "this kernel maps no ids on its file system, so",
+        _ => "without ID-mapped mounts,",
     };
     let (cannot, way) = match (volume.read_only, is_open_to_all(found)) {
         (true, true) => return Ok(()),
-        (true, false) => ("read only what everybody may", "open it (chmod -R o+rX)"),
-        (false, _) => ("cannot write", "show it read-only (:ro)"),
+        (true, false) => ("need it world-readable", "chmod -R o+rX it"),
+        (false, _) => ("cannot write", "mount it read-only (:ro)"),
     };
     Err(format!(
-        "show {path}: {why} tasks of root {cannot}: run this as an ordinary account or with `isolation: none`, or {way}"
+        "cannot mount {path}: {why} tasks started by root {cannot}: run as a non-root user or with `isolation: none`, or {way}"
     ))
 }
 
@@ -264,6 +264,8 @@ fn make(target: &Path, is_file: bool) -> io::Result<()> {
     };
     match fits {
         true => Ok(()),
-        false => Err(io::Error::other("something else is there")),
+        false => Err(io::Error::other(
+            "the mount point exists with a different file type",
+        )),
     }
 }

@@ -1,5 +1,5 @@
-//! Files of an ordinary account's sandboxes may belong to further ids that the account was given, which only root and the processes of one
-//! user namespace may touch. So the account's node has a process of its own in there do what it does with such files.
+//! Runs file operations inside the sandbox user namespace, because a non-root node cannot otherwise
+//! access files owned by its subordinate IDs.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -63,7 +63,7 @@ impl Helpers {
 }
 
 fn failed(e: io::Error) -> RuntimeError {
-    RuntimeError::Unavailable(format!("the process that handles files of sandboxes: {e}"))
+    RuntimeError::Unavailable(format!("the sandbox file helper failed: {e}"))
 }
 
 #[derive(Debug)]
@@ -126,7 +126,7 @@ pub(crate) fn serve(users: &str) -> ! {
         let answer = match &entered {
             Ok(()) => op.run(),
             Err(e) => Err(RuntimeError::Unavailable(format!(
-                "enter the users of the sandboxes: {e}"
+                "cannot enter the sandbox user namespace: {e}"
             ))),
         };
         let told = wire::frame(&answer, Vec::new()).and_then(|bytes| {

@@ -1,5 +1,4 @@
-//! What a node does with the files of sandboxes and images, each as a value: so a process that shares their users can do it where the
-//! node itself does not ([`helper`]).
+//! Serializable operations on sandbox and image files, run directly or by a [`helper`] process.
 
 mod helper;
 
@@ -164,7 +163,7 @@ impl FileOp<'_> {
             }
             Self::Snapshot { scratch, archive } => save(scratch, archive),
             Self::Restore { archive, scratch } => {
-                std::fs::create_dir_all(scratch).map_err(|e| unavailable("make", scratch, &e))?;
+                std::fs::create_dir_all(scratch).map_err(|e| unavailable("create", scratch, &e))?;
                 // A launch gives them to the sandbox.
                 let base = knows_users().then_some(0);
                 let upper = scratch.join("upper");
@@ -215,7 +214,7 @@ fn list(root: &Path, path: &str) -> Result<Done, RuntimeError> {
         .map_err(file_error)?;
     if listing.truncated {
         return Err(RuntimeError::Invalid(format!(
-            "{path} has more than {LIST_MAX} entries, the most of a listing; fetch it as an archive, or run find in the sandbox"
+            "{path} exceeds the listing limit of {LIST_MAX} entries; download it as an archive, or run find in the sandbox"
         )));
     }
     Ok(Done::Entries(
@@ -283,10 +282,12 @@ fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
     let is_weak_root = knows_users() && !crate::supervisor::has_powers_over_files();
     RuntimeError::Unsupported(match is_weak_root {
         true => format!(
-            "files of other users stay, as root lacks its powers over them here; with them (docker run --cap-add=DAC_OVERRIDE --cap-add=FOWNER): rm -r '{word}'"
+            "files of other users stay on disk because root lacks the capabilities to \
+             remove them; add those (docker run --cap-add=DAC_OVERRIDE \
+             --cap-add=FOWNER) and run: rm -r '{word}'"
         ),
         false => format!(
-            "files that were made as another user, as with sudo, may not be removed by this account; {}: sudo rm -r '{word}'",
+            "files created as another user (for example with sudo) cannot be removed by this account; {}: sudo rm -r '{word}'",
             crate::hints::where_it_ran()
         ),
     })

@@ -1,7 +1,5 @@
-//! Writing, creating and deleting files of a sandbox.
-//!
-//! A file is written beside its place and renamed into it; a reader sees the old or the new one.
-//! Never writes to a pipe, device or link. Called through [`super`].
+//! Writes, creates and deletes sandbox files. Writes use an atomic rename and never go to a pipe,
+//! device or link.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -97,7 +95,7 @@ impl RootDir {
             expect(path, stat, FileKind::File)?;
         }
         let directory = rustix::fs::fstat(&place.parent)
-            .map_err(|error| failed(path, "cannot look at its directory", error))?;
+            .map_err(|error| failed(path, "cannot stat its directory", error))?;
         let like = existing.as_ref().unwrap_or(&directory);
         let owner = options.owner.unwrap_or_else(|| owner_of(like));
         point!("file.before_write").map_err(|error| failed(path, "cannot create it", error))?;
@@ -125,7 +123,7 @@ impl RootDir {
                 point!("file.after_rename")
             };
             create_for(owner, put)
-                .map_err(|error| failed(path, "cannot put it in place", error))?;
+                .map_err(|error| failed(path, "cannot rename it into place", error))?;
             Ok(written)
         });
         if written.is_err() {
@@ -158,7 +156,7 @@ impl RootDir {
             place.name.as_os_str(),
             AtFlags::SYMLINK_NOFOLLOW,
         )
-        .map_err(|error| failed(path, "cannot look at it", error))?;
+        .map_err(|error| failed(path, "cannot stat it", error))?;
         let flags = match FileKind::of(&stat) {
             FileKind::Directory if recursive => {
                 return remove_tree(&place.parent, &place.name)
@@ -184,7 +182,7 @@ impl RootDir {
             );
             let stat = match stat {
                 Err(Errno::NOENT) => return Ok((place, None)),
-                other => other.map_err(|error| failed(path, "cannot look at it", error))?,
+                other => other.map_err(|error| failed(path, "cannot stat it", error))?,
             };
             if FileKind::of(&stat) != FileKind::Symlink {
                 return Ok((place, Some(stat)));

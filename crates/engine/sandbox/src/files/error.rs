@@ -1,4 +1,4 @@
-//! Why a file of a sandbox cannot be read or written.
+//! Errors from accessing sandbox files.
 
 use std::io;
 
@@ -32,7 +32,7 @@ pub enum FileError {
     },
     /// It lies on a file system of the kernel's own, not on storage.
     #[error(
-        "{path}: not on a storage file system (type {magic:#x}); /proc, /sys and their like are off limits"
+        "{path}: not on a storage file system (type {magic:#x}); virtual file systems such as /proc and /sys are not accessible"
     )]
     NotStorage {
         /// The path.

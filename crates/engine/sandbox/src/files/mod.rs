@@ -1,9 +1,6 @@
-//! Reading and writing files of a running sandbox from the outside.
-//!
-//! Every path is resolved by the kernel with the sandbox's root as `/`, so links inside lead
-//! inside. Only plain files and directories on storage file systems are touched: no pipe, socket
-//! or device is ever opened, and nothing under `/proc` or `/sys`, where this process has powers
-//! that the sandbox must not borrow. Blocking; called by the worker for the files routes.
+//! Blocking access to a running sandbox's files, with paths resolved by the kernel inside its root.
+//! Never opens pipes, sockets, devices, `/proc` or `/sys`, where the sandbox could abuse this
+//! process's privileges.
 
 mod change;
 mod error;

@@ -1,7 +1,5 @@
-//! The root of a sandbox, and looking at what is in it.
-//!
-//! Follows links only inside the root; opens nothing before it knows its type.
-//! Called through [`super`].
+//! Reads and lists sandbox files. Follows links only inside the root and checks file types before
+//! opening.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -184,7 +182,7 @@ impl RootDir {
         let (handle, stat) = self.look(path, OFlags::NOFOLLOW)?;
         let name = Path::new(path).file_name().unwrap_or(OsStr::new("/"));
         entry(&handle, OsStr::new(""), name, &stat)
-            .map_err(|error| failed(path, "cannot look at it", error))
+            .map_err(|error| failed(path, "cannot stat it", error))
     }
 
     /// Lists a directory: the first `entries_max` names met, sorted.
@@ -234,7 +232,7 @@ impl RootDir {
         let handle = open_in_root(&self.root, path, OFlags::PATH | flags)
             .map_err(|error| failed(path, "cannot open", error))?;
         let stat =
-            rustix::fs::fstat(&handle).map_err(|error| failed(path, "cannot look at it", error))?;
+            rustix::fs::fstat(&handle).map_err(|error| failed(path, "cannot stat it", error))?;
         storage(path, &handle)?;
         Ok((handle, stat))
     }
@@ -243,7 +241,7 @@ impl RootDir {
 /// Refuses `/proc` and everything else that is not storage.
 fn storage(path: &OsStr, handle: &OwnedFd) -> Result<(), FileError> {
     let statfs = rustix::fs::fstatfs(handle)
-        .map_err(|error| failed(path, "cannot look at its file system", error))?;
+        .map_err(|error| failed(path, "cannot stat its file system", error))?;
     let magic = u64::try_from(statfs.f_type).unwrap_or_default() & 0xffff_ffff;
     if STORAGE.contains(&magic) {
         return Ok(());

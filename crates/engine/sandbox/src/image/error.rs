@@ -1,7 +1,4 @@
-//! Why an archive or an image is refused, in words for the person who handed it in.
-//!
-//! Never holds the hostile bytes raw: names are escaped before they reach a message.
-//! Used by the unpacker, the image store and the snapshots.
+//! Archive and image errors. Untrusted names are escaped before they appear in a message.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -99,7 +96,7 @@ pub enum Refusal {
     OverlayAttribute(String),
     /// The file system below cannot hold whiteouts.
     #[error(
-        "the file system refuses whiteouts; use ext4, xfs, btrfs or tmpfs for the data directory"
+        "the file system does not support whiteouts; use ext4, xfs, btrfs or tmpfs for the data directory"
     )]
     NoWhiteouts,
     /// Reading or writing failed.

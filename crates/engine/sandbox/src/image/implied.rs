@@ -1,9 +1,6 @@
-//! Directories that a layer has files in but says nothing of: `var/tmp/x` without `var/tmp`.
-//!
-//! An overlay shows the topmost directory of a name, so the one that had to be made for the file would hide mode and owner of
-//! the one that a layer below describes. Layers are shared between images, whose lower layers differ; so they stay as they are,
-//! and an image that needs it gets one small layer on top, of such directories alone, as the layers below describe them.
-//! Called by the image store with its lock held.
+//! Handles directories that a layer uses but does not list, such as `var/tmp` for `var/tmp/x`. They
+//! would hide a lower layer's mode and owner. Layers are shared, so an extra top layer restores
+//! that metadata. Requires the store lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -150,7 +147,7 @@ fn look(below: &[Below], within: &[usize], path: &[u8]) -> Result<Shown, ImageEr
     for number in within.iter().copied() {
         let layer = &below[number];
         let at = layer.files.join(os(path));
-        let refuse = |error| ImageError::store("cannot look at", &at, error);
+        let refuse = |error| ImageError::store("cannot stat", &at, error);
         match fs::symlink_metadata(&at) {
             Ok(meta) if meta.is_dir() => {}
             // Anything else hides what is below.

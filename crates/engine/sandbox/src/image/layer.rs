@@ -1,7 +1,5 @@
-//! One layer: verified, unpacked beside the others, and published under its digest.
-//!
-//! The blob is read once; digest and size are checked on the same bytes that were unpacked, before
-//! the layer becomes visible. Called by the image store with its lock held.
+//! Unpacks a layer and verifies its digest and size in the same pass, before publishing it.
+//! Requires the store lock.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -60,7 +58,7 @@ pub(super) fn put(
     let work = store.join("tmp").join(name);
     let made = fs::create_dir_all(work.join("fs"))
         .and_then(|()| fill(&work))
-        .map_err(|error| ImageError::store("cannot make", &work, error))
+        .map_err(|error| ImageError::store("cannot create", &work, error))
         .and_then(|()| publish(&work, &published));
     if made.is_err() {
         discard(store, name);
@@ -129,7 +127,7 @@ fn unpack(
     };
     if let Some((digest, size)) = &layer.stored {
         if stream.stored.bytes() != *size {
-            let why = "bytes follow the compressed stream".to_owned();
+            let why = "unexpected data after the compressed stream".to_owned();
             return Err(refuse(Refusal::Damaged(why).whole()));
         }
         let found = stream.stored.hex();

@@ -1,6 +1,4 @@
-//! How much one archive may cost, and the account kept while it is unpacked.
-//!
-//! Pure arithmetic; never touches a file. Used by the unpacker and by the readers of archives.
+//! Tracks and limits the resources used to unpack an archive.
 
 use super::error::Refusal;
 

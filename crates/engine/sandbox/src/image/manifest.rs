@@ -1,7 +1,4 @@
-//! The JSON documents of an image: which manifest is ours, which layers it has, how it starts.
-//!
-//! Every document is bounded in size and checked against its digest before it is parsed.
-//! Used by the loader of images.
+//! Parses image indexes, manifests and configurations after checking their size and digest.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -178,7 +175,7 @@ fn find_oci(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Found
         [] => return Err(source.wrong("index.json", no_match(&index, wanted))),
         many => {
             let names: Vec<String> = many.iter().flat_map(|image| image.names()).collect();
-            let why = format!("holds {} images: name one of {names:?}", many.len());
+            let why = format!("contains {} images: specify one of {names:?}", many.len());
             return Err(source.wrong("index.json", why));
         }
     };
@@ -214,7 +211,7 @@ fn find_oci(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Found
 fn no_match(index: &Index, wanted: Option<&str>) -> String {
     match wanted {
         Some(wanted) if index.manifests.iter().filter(|it| it.is_ours()).count() > 1 => {
-            format!("holds several images, none of them called {wanted:?}")
+            format!("contains several images, but none named {wanted:?}")
         }
         _ => format!("no image for linux/{}", architecture()),
     }
@@ -239,7 +236,7 @@ fn manifest_bytes(
         return Ok((hex, bytes));
     }
     if depth + 1 >= INDEX_DEPTH_MAX {
-        return Err(source.wrong(&name, "indexes inside indexes, too deep"));
+        return Err(source.wrong(&name, "the image indexes are nested too deeply"));
     }
     let index: Index = parse(source, &name, &bytes)?;
     let ours = index
@@ -262,7 +259,10 @@ fn find_docker(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Fo
     }
     let [entry] = images.as_slice() else {
         let names: Vec<String> = entries.iter().flat_map(tags).collect();
-        let why = format!("holds {} images: name one of {names:?}", entries.len());
+        let why = format!(
+            "contains {} images: specify one of {names:?}",
+            entries.len()
+        );
         return Err(source.wrong("manifest.json", why));
     };
     let Some(bytes) = source.document(&entry.config)? else {
@@ -314,7 +314,7 @@ fn start(source: &Source, config: Config) -> Result<Start, ImageError> {
         let image = format!("{}/{}", config.os, config.architecture);
         let here = architecture();
         return Err(wrong(format!(
-            "the image is for {image:?}, this machine is linux/{here}"
+            "the image is for {image:?}, but this node is linux/{here}"
         )));
     }
     let start = config.config.unwrap_or_default();

@@ -1,6 +1,4 @@
-//! Owners, times and attributes of what is unpacked.
-//!
-//! Works on descriptors of files just made. Used by the unpacker.
+//! Sets owners, timestamps and extended attributes on unpacked files.
 
 use std::os::fd::AsFd;
 

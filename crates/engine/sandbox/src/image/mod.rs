@@ -1,10 +1,5 @@
-//! OCI images: loaded from an archive or a layout directory, unpacked once per layer into a
-//! content store, and served as overlay lower directories.
-//!
-//! Everything an archive says is hostile until checked: digests, sizes, names, types and amounts.
-//! Loading never half-succeeds; a layer appears under its digest complete or not at all.
-//! Blocking: call it from a thread that may block. Called by the worker's image commands and,
-//! for the directories, by the isolation. Pulling from a registry is not done here.
+//! Loads OCI images from archives or layout directories into overlay layers. All input is
+//! untrusted, and each layer is unpacked once and published atomically. Calls block.
 
 mod error;
 mod implied;

@@ -1,6 +1,4 @@
-//! Names of images: `name[:tag]`, checked and put into one form.
-//!
-//! Pure. Used by the image store.
+//! Validates and normalizes `name[:tag]` image names.
 
 use std::fmt;
 

@@ -1,7 +1,5 @@
-//! Names of archive entries: cleaned, bounded, and split into parent and last component.
-//!
-//! Never touches a file: what these rules let through is still opened beneath the root by the
-//! kernel. Used by the unpacker.
+//! Validates and normalizes archive paths. The kernel still confines accepted paths to the root
+//! when they are opened.
 
 use super::error::Refusal;
 

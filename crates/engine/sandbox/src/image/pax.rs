@@ -1,6 +1,4 @@
-//! Extended headers of a tar entry: PAX records and GNU long names.
-//!
-//! Bounded in size, and strict where two readers could disagree. Used by the tar reader only.
+//! Parses PAX records and GNU long names, rejecting oversized or ambiguous headers.
 
 use super::error::Refusal;
 
@@ -69,14 +67,15 @@ impl Extensions {
 
     fn records(&mut self, mut data: &[u8], global: bool) -> Result<(), Refusal> {
         while !data.is_empty() {
-            let (key, value, rest) =
-                record(data).ok_or(Refusal::BadExtension("a broken record"))?;
+            let (key, value, rest) = record(data).ok_or(Refusal::BadExtension("invalid record"))?;
             data = rest;
             let names_one_entry = matches!(key, "path" | "linkpath" | "size")
                 || key.starts_with("GNU.sparse.")
                 || key.starts_with(XATTR_PREFIX);
             if global && names_one_entry {
-                return Err(Refusal::BadExtension("a global header names one entry"));
+                return Err(Refusal::BadExtension(
+                    "a global header sets a per-entry field",
+                ));
             }
             if !global {
                 self.record(key, value)?;
@@ -108,7 +107,7 @@ impl Extensions {
                 b"file" => once(&mut self.literal, Literal::File),
                 b"whiteout" => once(&mut self.literal, Literal::Whiteout),
                 b"mark" => once(&mut self.literal, Literal::Mark),
-                _ => Err(Refusal::BadExtension("an unknown kind of name")),
+                _ => Err(Refusal::BadExtension("unknown name type")),
             },
             _ if key.starts_with("GNU.sparse.") => {
                 Err(Refusal::Sparse("only the PAX format 1.0 is supported"))
@@ -164,17 +163,17 @@ fn record(data: &[u8]) -> Option<(&str, &[u8], &[u8])> {
 }
 
 fn decimal(value: &[u8]) -> Result<u64, Refusal> {
-    let bad = Refusal::BadExtension("a number is not a number");
+    let bad = Refusal::BadExtension("invalid number");
     if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
         return Err(bad);
     }
-    let text = std::str::from_utf8(value).map_err(|_| Refusal::BadExtension("not text"))?;
+    let text = std::str::from_utf8(value).map_err(|_| Refusal::BadExtension("invalid UTF-8"))?;
     text.parse().map_err(|_| bad)
 }
 
 /// Seconds with an optional fraction; nothing finer than a nanosecond is kept.
 pub(crate) fn time(value: &[u8]) -> Result<(i64, u32), Refusal> {
-    let bad = || Refusal::BadExtension("a time is not a time");
+    let bad = || Refusal::BadExtension("invalid timestamp");
     let text = std::str::from_utf8(value).map_err(|_| bad())?;
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole: i64 = seconds.parse().map_err(|_| bad())?;

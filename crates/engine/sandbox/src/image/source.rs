@@ -1,7 +1,5 @@
-//! Where an image's blobs come from: a layout directory, or a tar of one, read in place.
-//!
-//! An archive is only indexed: no name chosen by its author is ever created on disk. A directory
-//! is read beneath its root, without following links. Used by the loader of images.
+//! Reads blobs in place from a layout directory or tar archive. Never follows file system links or
+//! creates a file under a name from the archive.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -58,7 +56,7 @@ impl Source {
         let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
             .map_err(|error| ImageError::layout(&label, format!("cannot open it: {error}")))?;
         let stat = rustix::fs::fstat(&handle)
-            .map_err(|error| ImageError::layout(&label, format!("cannot look at it: {error}")))?;
+            .map_err(|error| ImageError::layout(&label, format!("cannot stat it: {error}")))?;
         let content = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Directory => Content::Directory(handle),
             FileType::RegularFile => {
@@ -112,7 +110,7 @@ impl Source {
             Err(error) => return Err(self.wrong(name, format!("cannot open it: {error}"))),
         };
         let stat = rustix::fs::fstat(&handle)
-            .map_err(|error| self.wrong(name, format!("cannot look at it: {error}")))?;
+            .map_err(|error| self.wrong(name, format!("cannot stat it: {error}")))?;
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
             return Err(self.wrong(name, "not a regular file (links are not followed)"));
         }

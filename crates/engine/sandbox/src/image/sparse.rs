@@ -1,6 +1,4 @@
-//! Sparse files in the PAX format 1.0: a map of extents before the content.
-//!
-//! Only snapshots use it. Never allocates by what the archive claims.
+//! Reads PAX 1.0 sparse files for snapshots. Never sizes an allocation from untrusted input.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -59,7 +57,9 @@ pub(crate) fn unpack(
         let next = offset
             .checked_add(size)
             .filter(|next| offset >= end && *next <= apparent);
-        end = next.ok_or(Refusal::Sparse("the extents overlap or leave the file"))?;
+        end = next.ok_or(Refusal::Sparse(
+            "the extents overlap or extend past the end of the file",
+        ))?;
         extents.push(Extent { offset, size });
     }
     if extents.iter().map(|extent| extent.size).sum::<u64>() != numbers.left {
@@ -71,7 +71,7 @@ pub(crate) fn unpack(
         copy(from, file, extent.size)?;
     }
     file.set_len(apparent)
-        .map_err(|error| Refusal::io("cannot size it", error))
+        .map_err(|error| Refusal::io("cannot set its size", error))
 }
 
 /// Reads the decimal lines of a map, block by block.
@@ -101,7 +101,7 @@ impl<R: Read> Numbers<'_, R> {
     fn byte(&mut self) -> Result<u8, Refusal> {
         if self.at == self.block.len() {
             if self.left < BLOCK {
-                return Err(Refusal::Sparse("the map is cut short"));
+                return Err(Refusal::Sparse("the map is truncated"));
             }
             self.block.resize(BLOCK as usize, 0);
             self.from

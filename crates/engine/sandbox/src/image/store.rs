@@ -1,14 +1,14 @@
-//! The image store on disk: named records, layers by content, one lock.
+//! On-disk image store. Records and layers are published by rename, so readers need no lock and a
+//! crash leaves partial data only in `tmp`.
 //!
 //! ```text
-//! <dir>/lock                       held while loading, removing and collecting
-//! <dir>/images/<sha256 of name>    one record per name (JSON)
-//! <dir>/replaced/<sha256 of digest> the record of an image whose name another has taken
-//! <dir>/layers/<diff digest>/fs    an unpacked layer, read-only by agreement
-//! <dir>/layers/<…>/implied         the directories that it has files in and says nothing of
-//! <dir>/tmp/…                      work in progress; emptied by the next holder of the lock
+//! lock                         held while loading, removing and collecting garbage
+//! images/<sha256 of name>      one JSON record per name
+//! replaced/<sha256 of digest>  record of an image whose name was reassigned
+//! layers/<diff digest>/fs      unpacked layer, read-only by convention
+//! layers/<diff digest>/implied directories that the layer uses but does not list
+//! tmp/                         work in progress, cleared by the next lock holder
 //! ```
-//! Records and layers appear by rename, so a crash leaves only `tmp`. Readers take no lock.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -123,7 +123,7 @@ impl ImageStore {
                 .collect::<Result<Vec<_>, _>>()?,
         };
         let Some(first) = names.first() else {
-            let why = "the image has no name of its own; give it one";
+            let why = "the image has no name; specify one";
             return Err(ImageError::layout(&source.label, why));
         };
         let mut budget = Budget::new(self.limits);
@@ -260,7 +260,7 @@ impl ImageStore {
         if let Some(missing) = layers.iter().find(|layer| !layer.is_dir()) {
             let error = io::Error::from(io::ErrorKind::NotFound);
             return Err(ImageError::store(
-                "a layer is gone, load the image again:",
+                "a layer is missing, load the image again:",
                 missing,
                 error,
             ));

@@ -1,8 +1,5 @@
-//! The pipe between a blob and the tar reader: digests, decompression, and the limit on what
-//! comes out.
-//!
-//! One level of compression, found by content. Never trusts a declared media type.
-//! Used by the image store and the snapshots.
+//! Hashes, decompresses and size-limits a blob. Allows one level of compression, detected from the
+//! content rather than the media type.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;

@@ -1,8 +1,5 @@
-//! A strict reader of tar streams: ustar, GNU long names, PAX.
-//!
-//! Reads one entry after another with bounded memory, and refuses what other readers guess about
-//! (two names for one entry, sizes on links, unknown types). It never touches the file system.
-//! Called by the unpacker and by the index of image archives.
+//! Strict streaming reader for ustar, GNU and PAX archives. Uses bounded memory and rejects
+//! ambiguous entries.
 
 use std::io::Read;
 
@@ -136,7 +133,7 @@ impl<R: Skip> TarReader<R> {
         };
         let size = extensions.size.unwrap_or(size);
         if kind != Kind::File && size != 0 {
-            return Err(Refusal::BadHeader("only files have a size"));
+            return Err(Refusal::BadHeader("an entry that is not a file has a size"));
         }
         if size > i64::MAX as u64 {
             return Err(Refusal::BadHeader("the size is out of range"));

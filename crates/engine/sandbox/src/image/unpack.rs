@@ -1,9 +1,5 @@
-//! Unpacks one tar stream into a directory that nobody else uses yet.
-//!
-//! Every path is opened beneath the root by the kernel, without following any link; parents are
-//! directories that this unpacker made. Directory permissions and times are set at the end, so a
-//! read-only directory can be filled. On an error the caller deletes the whole tree.
-//! Called by the image store (layers) and by the restoring of snapshots.
+//! Unpacks a tar stream into a private directory without following links. Directory modes and times
+//! are set last so that read-only directories can be filled. The caller deletes the tree on error.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -446,7 +442,7 @@ fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
 
 fn is_whiteout(at: &OwnedFd, name: &[u8]) -> Result<bool, Refusal> {
     let stat = rustix::fs::statat(at, name, AtFlags::SYMLINK_NOFOLLOW)
-        .map_err(|error| Refusal::io("cannot look at it", error))?;
+        .map_err(|error| Refusal::io("cannot stat it", error))?;
     let device = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice;
     Ok(device && stat.st_rdev == 0)
 }

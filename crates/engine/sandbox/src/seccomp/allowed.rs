@@ -1,4 +1,5 @@
-//! The system calls that are allowed whatever their arguments are. What is not named here or in the parent module is refused.
+//! System calls allowed with any arguments. Calls not listed here or in the parent module are
+//! denied.
 
 /// From this number on calls came with Linux 5.17 or later. Of them those that are not allowed do not exist, as on an older kernel:
 /// libraries then use what they used before, which they do not after any other refusal.

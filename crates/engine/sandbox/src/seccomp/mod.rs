@@ -1,7 +1,5 @@
-//! The seccomp filter: which system calls a sandboxed program may make. Built once by the supervisor, loaded last in each child.
-//!
-//! Written as a binary search over ranges instead of a list: the kernel checks, compiles and probes the filter anew at each
-//! load, and that costs by the instruction.
+//! Builds the seccomp filter that each child loads last. It uses a binary search over ranges
+//! because the kernel's cost per load grows with the instruction count.
 
 mod allowed;
 

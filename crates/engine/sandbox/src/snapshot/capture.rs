@@ -1,7 +1,5 @@
-//! Taking a snapshot: walks the upper layer and writes the archive.
-//!
-//! Holds a descriptor for each directory it is in and follows nothing. Files may vanish, grow or
-//! shrink meanwhile; the archive stays well-formed, and the result says how many did.
+//! Archives a sandbox's upper layer without following links. Files that change during the walk are
+//! counted, and the archive stays well-formed.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -123,7 +121,7 @@ fn capture(
         skipped: 0,
     };
     let stat = rustix::fs::fstat(&root)
-        .map_err(|error| SnapshotError::file("cannot look at", upper, error))?;
+        .map_err(|error| SnapshotError::file("cannot stat", upper, error))?;
     capture.descend(&root, &stat, &mut Vec::new(), 0)?;
     format::end(&mut capture.to).map_err(refuse)?;
     let metered = capture.to.finish().map_err(refuse)?;
@@ -193,7 +191,7 @@ impl Capture<'_> {
             .map_err(|error| self.failed(path, "cannot make it readable", error))?;
         let done = then(self, path);
         chmod_path_fd(handle, mode)
-            .map_err(|error| self.failed(path, "cannot give it its mode back", error))?;
+            .map_err(|error| self.failed(path, "cannot restore its mode", error))?;
         done
     }
 
@@ -280,7 +278,7 @@ impl Capture<'_> {
             Err(error) => return Err(self.failed(path, "cannot open it", error)),
         };
         let stat = rustix::fs::fstat(&handle)
-            .map_err(|error| self.failed(path, "cannot look at it", error))?;
+            .map_err(|error| self.failed(path, "cannot stat it", error))?;
         let kind = FileType::from_raw_mode(stat.st_mode);
         if kind == FileType::Directory {
             return self.descend(&handle, &stat, path, depth + 1);
@@ -351,8 +349,8 @@ impl Capture<'_> {
 
     fn regular(&mut self, handle: &OwnedFd, stat: &Stat, path: &[u8]) -> Result<(), SnapshotError> {
         let file = self.open(handle, path, OFlags::NONBLOCK)?;
-        let before = rustix::fs::fstat(&file)
-            .map_err(|error| self.failed(path, "cannot look at it", error))?;
+        let before =
+            rustix::fs::fstat(&file).map_err(|error| self.failed(path, "cannot stat it", error))?;
         let size = u64::try_from(before.st_size).unwrap_or_default();
         let mut records = self.records(path, &file, &["trusted.overlay.metacopy"])?;
         let extents = extents(&file, size)
@@ -380,8 +378,8 @@ impl Capture<'_> {
             whole &= self.content(&file, *extent, path)?;
         }
         format::padding(&mut self.to, stored).map_err(|error| self.unwritten(error))?;
-        let after = rustix::fs::fstat(&file)
-            .map_err(|error| self.failed(path, "cannot look at it", error))?;
+        let after =
+            rustix::fs::fstat(&file).map_err(|error| self.failed(path, "cannot stat it", error))?;
         let version = |stat: &Stat| {
             (
                 stat.st_size,

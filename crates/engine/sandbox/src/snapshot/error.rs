@@ -1,4 +1,4 @@
-//! Why a snapshot cannot be taken or restored.
+//! Errors from taking and restoring snapshots.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,4 @@
-//! What one file of the upper layer has besides its content: attributes, marks, holes.
-//!
-//! Reads only through descriptors it is given. Used by the taking of snapshots.
+//! Reads a file's extended attributes, overlay markers and holes through its descriptor.
 
 use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};

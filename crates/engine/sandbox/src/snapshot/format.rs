@@ -1,6 +1,4 @@
-//! Writes tar entries: a ustar header, and PAX records for what does not fit one.
-//!
-//! Never looks at the file system. Used by the taking of snapshots.
+//! Writes ustar headers, with PAX records for values that do not fit.
 
 use std::io::{self, Write};
 

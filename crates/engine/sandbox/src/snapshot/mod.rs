@@ -1,9 +1,6 @@
-//! Snapshots: the upper layer of a sandbox as one archive, and back.
-//!
-//! A zstd-compressed tar with OCI whiteouts, so other tools can read it. Owners are stored
-//! relative to the sandbox's id range, so it can be restored into another range or on another
-//! node. Taking one does not stop the sandbox: what changes meanwhile is counted, not hidden.
-//! An archive to restore is as hostile as any other. Blocking; called by the worker.
+//! Snapshots a running sandbox's upper layer as a zstd tar with OCI whiteouts. Owners are relative
+//! to the sandbox's ID range, so snapshots are portable. Restored archives are untrusted. Calls
+//! block.
 
 mod capture;
 mod error;

@@ -1,4 +1,4 @@
-//! Restoring a snapshot: the archive is unpacked beside its place and renamed into it.
+//! Restores a snapshot into a temporary directory and renames it into place.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -55,7 +55,7 @@ pub fn restore(
         Ok(true) => {}
         Ok(false) => return Err(SnapshotError::NotEmpty(upper.to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(SnapshotError::file("cannot look into", upper, error)),
+        Err(error) => return Err(SnapshotError::file("cannot list", upper, error)),
     }
     let number = COUNTER.fetch_add(1, Ordering::Relaxed);
     let name = format!(".prism-restore-{}-{number}", std::process::id());
@@ -66,7 +66,7 @@ pub fn restore(
         point!("restore.before_rename")
             .and_then(|()| fs::rename(&work, upper))
             .and_then(|()| point!("restore.after_rename"))
-            .map_err(|error| SnapshotError::file("cannot put in place", upper, error))?;
+            .map_err(|error| SnapshotError::file("cannot rename into place", upper, error))?;
         Ok(restored)
     });
     if restored.is_err()

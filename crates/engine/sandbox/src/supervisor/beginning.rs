@@ -1,6 +1,5 @@
-//! Hearing that programs have begun. Most have nobody who tells: a program that is over within a moment is told of by its end, and
-//! to be woken for its beginning, and for each of its streams that closes, would take longer than the program. So they are looked
-//! at a moment later, and their streams are read from then on (until then a pipe holds their output).
+//! Checks for program starts and begins reading output after a short delay. Very short programs
+//! then cause only one wake-up, when they exit.
 
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! From `supervise <dir>` on the command line to a process that owns the directory and is ready for its first daemon.
+//! Supervisor startup: parses arguments, locks the directory and listens for the daemon.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -127,7 +127,7 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
                     process::reap(Some(child), false).ok().flatten()
                 });
                 let how = hints::how_it_died(ended.map(|ended| ended.status));
-                said = format!("the supervisor died while it started{how}");
+                said = format!("the supervisor died during startup{how}");
             }
             Err(said)
         }
@@ -209,7 +209,7 @@ fn enter_as_user(
         return Ok(hints::no_user_namespace(&e));
     }
     if !mapped {
-        slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the own user: {e}"))?;
+        slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the current user: {e}"))?;
     }
     // Anew, so that the kernel ties this program's memory to the new namespace: its owner may then look into sandboxes.
     let fd = ready.as_raw_fd();
@@ -221,7 +221,7 @@ fn enter_as_user(
         .args([uid.to_string(), gid.to_string()])
         .stdin(socket)
         .exec();
-    Err(format!("start again inside the user namespace: {error}"))
+    Err(format!("re-execute inside the user namespace: {error}"))
 }
 
 fn close_others(keep: &File) -> io::Result<()> {
@@ -271,7 +271,7 @@ pub fn settle(args: &Arguments) -> Result<Option<Home>, String> {
             let mut dir = fs::DirBuilder::new();
             dir.recursive(true).mode(0o700).create(&args.dir)
         })
-        .map_err(|e| err("make", e))?;
+        .map_err(|e| err("create", e))?;
     let dir = fs::canonicalize(&args.dir).map_err(|e| err("find", e))?;
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)).map_err(|e| err("protect", e))?;
     let lock = File::options()
@@ -342,7 +342,7 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         let _ = process::new_session_keyring();
         let slave = libc::MS_REC | libc::MS_SLAVE;
         mounts::mount("none", Path::new("/"), "none", slave, "")
-            .map_err(|e| format!("keep mounts from reaching the host: {e}"))?;
+            .map_err(|e| format!("disable mount propagation to the host: {e}"))?;
     }
     let null = File::options()
         .read(true)
@@ -356,7 +356,8 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         .open(dir.join("supervisor.log"))
         .map_err(|e| format!("open the supervisor's log: {e}"))?;
     for (number, file) in [(0, &null), (1, &null), (2, &log)] {
-        stdio::place(file.as_fd(), number).map_err(|e| format!("place a stream: {e}"))?;
+        stdio::place(file.as_fd(), number)
+            .map_err(|e| format!("redirect a standard stream: {e}"))?;
     }
     Ok(())
 }

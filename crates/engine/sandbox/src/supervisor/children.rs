@@ -1,5 +1,5 @@
-//! Which children have ended. Asking the kernel for any of them costs by their number, and ten thousand idle sandboxes are as many
-//! children that do not end: so with many of them, those are asked about that may end now, and all only now and then.
+//! Finds exited children. Waiting for any child takes time linear in their number, so with many
+//! children only likely candidates are polled, with an occasional full scan.
 
 use std::time::{Duration, Instant};
 

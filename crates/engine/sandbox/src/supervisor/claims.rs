@@ -1,8 +1,5 @@
-//! Processors that this supervisor holds runs on, told to the others of this machine: each run of `prismctl run` has one of its own, and they
-//! must not all hold their runs on the same processor.
-//!
-//! A quarter of a processor is a name in the kernel's table of abstract sockets. Whoever has bound it has it until it closes it or ends,
-//! however that happens. Others can keep names from us on purpose; then a run is held nowhere, as on a busy machine.
+//! Coordinates CPU pinning between supervisors on a host. Binding an abstract socket reserves a
+//! quarter of a CPU until it is closed. If another process takes the names, runs stay unpinned.
 
 use std::collections::BTreeMap;
 use std::os::linux::net::SocketAddrExt;

@@ -1,6 +1,6 @@
-//! Disk limits by accounting: what runs wrote is counted about once a second, in a child, so that nothing waits for it. A run over
-//! its limit is ended; a sandbox is refused writes first (`full`). Between two counts a run may write more than it was given; one file never is larger than that by more than
-//! [`BEYOND`], which the kernel sees to.
+//! Enforces disk limits by measuring usage in a child about once a second. Tasks over the limit are
+//! stopped; sandboxes first have writes blocked. Usage can overshoot between scans, but no single
+//! file by more than [`BEYOND`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,7 +41,7 @@ const TOO_DEEP: u64 = u64::MAX;
 pub(crate) const BEYOND: u64 = 4 << 30;
 
 /// What to do about it.
-const RAISE: &str = "raise `resources.disk` if that is too little";
+const RAISE: &str = "raise `resources.disk` if you need more";
 
 /// Files that are looked at when a run is over, to see whether its disk was full.
 const LOOKED_AT: u64 = 2_000;
@@ -100,7 +100,7 @@ impl Account {
     /// What a run has hit that was ended for the size of a file, which may be mostly holes.
     pub fn too_long(&self) -> String {
         format!(
-            "limit {}, also for the length of a file with holes; {RAISE}",
+            "limit {}, which also applies to the apparent size of sparse files; {RAISE}",
             size(self.bytes)
         )
     }
@@ -146,7 +146,7 @@ impl Accounts {
     /// The kernel's, of memory.
     pub fn new() -> Result<Self, String> {
         Ok(Self {
-            results: table::map(MAX_RUNS).map_err(|e| format!("map the disk accounts: {e}"))?,
+            results: table::map(MAX_RUNS).map_err(|e| format!("map the disk usage table: {e}"))?,
             counter: None,
             due: None,
         })
@@ -287,7 +287,9 @@ impl Supervisor {
             };
             account.found = (bytes, count);
             let over = if count == TOO_DEEP {
-                Some(format!("more than {MAX_DEPTH} directories in each other"))
+                Some(format!(
+                    "directories are nested more than {MAX_DEPTH} levels deep"
+                ))
             } else if bytes > account.bytes {
                 let (found, limit) = (size(bytes), size(account.bytes));
                 Some(format!(

@@ -1,4 +1,4 @@
-//! Ending runs: exits, time limits, requests to stop.
+//! Handles exits, timeouts and stop requests.
 
 use std::cmp::Reverse;
 use std::os::fd::AsFd;

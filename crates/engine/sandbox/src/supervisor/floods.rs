@@ -1,5 +1,5 @@
-//! Output without end must not take the supervisor from everybody else: streams that bring much at a time share a part of its time,
-//! and rest when that is used up. Their writers wait meanwhile, as for any full pipe.
+//! Throttles high-volume output so that one task cannot starve the supervisor. Throttled writers
+//! block on their pipes.
 
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Finds the supervisors of this account among the machine's processes.
+//! Finds the current user's supervisor processes.
 
 use std::ffi::OsStr;
 use std::fs;

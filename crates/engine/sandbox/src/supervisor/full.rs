@@ -1,7 +1,6 @@
-//! A sandbox above its disk limit lives on, and its writes fail until something is removed.
-//!
-//! No quota of the kernel is there on every file system and for every account, so this takes the soft limit on file sizes of all its
-//! processes to zero. A program can raise that again: a sandbox that goes on growing is ended, and keeps its files.
+//! Blocks writes in a sandbox over its disk limit by setting the soft `RLIMIT_FSIZE` to zero, since
+//! quotas are not always available. A sandbox that raises the limit and keeps growing is stopped,
+//! but keeps its files.
 
 use std::time::Duration;
 

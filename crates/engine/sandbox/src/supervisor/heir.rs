@@ -1,7 +1,5 @@
-//! The heir of a normal user's supervisor: its parent, to which everything falls that a killed supervisor leaves behind, and which ends it.
-//!
-//! A plain program dies with the supervisor, but what it started does not, and without control groups nothing else holds the two
-//! together. But whoever loses its parent becomes a child of the nearest ancestor that asked for that, and of these the heir is one.
+//! Subreaper parent of a non-root supervisor. It adopts and kills the processes that a killed
+//! supervisor leaves behind, which nothing else tracks without cgroups.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -22,7 +20,7 @@ pub const WORD: &str = "--heir";
 /// The kernel's, when there can be no other process.
 pub fn appoint(proof: SingleThread) -> Result<(), String> {
     process::adopt_orphans();
-    let side = process::fork(proof, 0, None).map_err(|e| format!("make an heir: {e}"))?;
+    let side = process::fork(proof, 0, None).map_err(|e| format!("start the subreaper: {e}"))?;
     let Fork::Parent(supervisor) = side else {
         return Ok(());
     };

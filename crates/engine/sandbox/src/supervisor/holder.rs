@@ -1,5 +1,5 @@
-//! Who holds a directory, written into its lock. Data that was copied or moved to another place brings that along: so what still runs
-//! for the old place is found, and not run a second time beside it.
+//! Records the owning supervisor in the lock file. A copied or moved data directory can then detect
+//! work still running at the old location and avoid running it twice.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
@@ -23,7 +23,10 @@ pub fn sign(mut lock: &File, dir: &Path) -> io::Result<()> {
 pub fn elsewhere(lock: &File, dir: &Path) -> Option<String> {
     let (pid, old) = busy(lock).filter(|(_, old)| old != dir)?;
     Some(format!(
-        "what this data's server started when it was in {} still runs there, and would run twice. If that server is still in use, do not start this copy beside it. If the data has moved here, end that work, and start again: kill {pid}",
+        "work started from this data directory's previous location, {}, is still \
+         running and would run twice. If that server is still in use, do not start \
+         this copy. If you moved the data here, stop that work and try again: kill \
+         {pid}",
         old.display()
     ))
 }

@@ -1,4 +1,4 @@
-//! Programs in sandboxes that run already: into its cgroup and its namespaces, by a helper that starts it as our child.
+//! Starts commands in a running sandbox's cgroup and namespaces, as children of the supervisor.
 
 use std::time::{Duration, Instant};
 
@@ -78,11 +78,13 @@ impl Supervisor {
         let parent = *self
             .by_id
             .get(&exec.inside)
-            .ok_or_else(|| format!("sandbox {} does not run", exec.inside))?;
+            .ok_or_else(|| format!("sandbox {} is not running", exec.inside))?;
         self.look_for_room(parent);
-        let sandbox = self.runs[parent].as_ref().ok_or("the sandbox is gone")?;
+        let sandbox = self.runs[parent]
+            .as_ref()
+            .ok_or("the sandbox no longer exists")?;
         if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || sandbox.ending.is_some() {
-            return Err(format!("{} is no running sandbox", exec.inside));
+            return Err(format!("{} is not a running sandbox", exec.inside));
         }
         let each = super::full::limits_in(sandbox);
         let init = sandbox.pid;
@@ -99,7 +101,9 @@ impl Supervisor {
         let kills = grouped.map_or(0, |(d, g)| d.kills(g));
         let ooms = grouped.and_then(|(d, g)| d.ooms(g));
         let refused = grouped.map_or(0, |(d, g)| d.refused(g));
-        let index = self.place().ok_or("too many runs are live on this node")?;
+        let index = self
+            .place()
+            .ok_or("too many tasks and sandboxes are running on this node")?;
         let begun = self.start_inside((index, parent), (init, each), made.as_ref(), exec);
         let (ends, pid) = match begun {
             Ok(begun) => begun,

@@ -1,8 +1,6 @@
-//! The supervisor's memory on disk: which runs it started and how they ended, until they are forgotten.
-//!
-//! For a supervisor that is killed, not for a host that crashes: runs do not outlive the host, so nothing is synced, and damage in
-//! a file from before the last boot is no more than its end. A disk that takes nothing does not stop the supervisor: what could
-//! not be written is kept until it can be.
+//! Journal of run starts and results for recovery from a supervisor crash. Runs do not survive a
+//! reboot, so it is never synced and corruption from an earlier boot counts as end of file. Failed
+//! writes are buffered and retried.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -66,7 +64,7 @@ impl Journal {
         let (runs, whole) = match replay(&old) {
             (_, whole, Some(what)) if !is_of_earlier_boot(&old) => {
                 let what = format!(
-                    "{what}; nothing was started; remove the file to go on, then tasks whose end was not recorded yet run again"
+                    "{what}; nothing was started; remove the file to continue; tasks whose results were not yet recorded will run again"
                 );
                 return Err(sealed::damaged(path, whole, &what));
             }
@@ -82,7 +80,7 @@ impl Journal {
         };
         if let Err(e) = journal.rewrite(runs.values()) {
             super::say(&format!(
-                "the journal of runs could not be written anew: {e}; the old one goes on"
+                "cannot rewrite the run journal: {e}; continuing with the existing file"
             ));
             // It serves as well, without what is not whole.
             journal.file.set_len(journal.bytes)?;
@@ -185,7 +183,7 @@ fn replay(bytes: &[u8]) -> (BTreeMap<RunId, Observed>, usize, Option<&'static st
         return (runs, 0, None);
     }
     if boot_of(bytes).is_none() {
-        return (runs, 0, Some("it does not begin as such a file does"));
+        return (runs, 0, Some("the file header is invalid"));
     }
     let mut at = START;
     while let Some(head) = bytes[at..].first_chunk::<HEAD>() {
@@ -194,7 +192,7 @@ fn replay(bytes: &[u8]) -> (BTreeMap<RunId, Observed>, usize, Option<&'static st
             u32::from_le_bytes(*four.expect("four of twelve bytes"))
         };
         if checksum(&head[..8]) != number(2) {
-            let what = "the head of a record does not match its checksum";
+            let what = "a record header does not match its checksum";
             return (runs, at, Some(what));
         }
         let Some(body) = bytes[at + HEAD..].get(..number(0) as usize) else {

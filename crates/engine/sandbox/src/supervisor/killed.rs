@@ -1,5 +1,5 @@
-//! Tasks that go on though the kernel has killed a program in them for memory: who waits for that one, as a pool does for its workers, may
-//! wait for ever. They are ended as soon as it is seen; one that ends by itself after that counts as out of memory too.
+//! Stops a task as out of memory when any of its processes is OOM-killed. The rest, such as a
+//! worker pool, might otherwise wait forever.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Killing all that a run has started, with or without a pid namespace or a group of its own.
+//! Kills all processes of a run, with or without a PID namespace or cgroup.
 
 use std::cmp::Reverse;
 use std::os::unix::fs::MetadataExt;

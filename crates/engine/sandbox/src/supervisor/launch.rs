@@ -1,4 +1,4 @@
-//! Beginning runs: out of the queue, a slot, streams, a fork.
+//! Starts queued runs: allocates a slot, sets up streams and forks.
 
 use std::cmp::Reverse;
 use std::os::fd::AsFd;
@@ -59,7 +59,7 @@ impl Supervisor {
                 continue;
             }
             if self.queue.len() >= MAX_QUEUED {
-                let why = "too many runs wait on this node; try again later";
+                let why = "too many tasks are queued on this node; try again later";
                 self.refuse(launch.id, launch.logs, RunReport::not_started(now(), why));
                 continue;
             }
@@ -159,10 +159,12 @@ impl Supervisor {
         let sandboxed = launch.isolation == Isolation::Sandboxed;
         if let Some(why) = self.no_namespaces.as_ref().filter(|_| sandboxed) {
             return Err(format!(
-                "this host allows no sandboxes ({why}); `prismctl doctor` says what would"
+                "this host allows no sandboxes ({why}); run `prismctl doctor` to see how to enable them"
             ));
         }
-        let index = self.place().ok_or("too many runs are live on this node")?;
+        let index = self
+            .place()
+            .ok_or("too many tasks and sandboxes are running on this node")?;
         if held {
             self.table[index].hold();
         }
@@ -461,7 +463,7 @@ fn check(launch: &Launch) -> Result<(), String> {
     if let Some(program) = &launch.program {
         check_program(program)?;
     } else if launch.isolation == Isolation::Plain {
-        return Err("a plain run needs a program".into());
+        return Err("an unsandboxed task needs a program".into());
     }
     let host_ok = launch.hostname.len() <= 64 && !launch.hostname.contains('\0');
     if !host_ok {
@@ -471,21 +473,21 @@ fn check(launch: &Launch) -> Result<(), String> {
         point!("sup.scratch.before_make")
             .and_then(|()| std::fs::create_dir_all(dir))
             .and_then(|()| point!("sup.scratch.after_make"))
-            .map_err(|e| format!("make scratch directory {}: {e}", dir.display()))?;
+            .map_err(|e| format!("create scratch directory {}: {e}", dir.display()))?;
     }
     Ok(())
 }
 
 pub(super) fn check_program(program: &Program) -> Result<(), String> {
     if program.argv.first().is_none_or(String::is_empty) {
-        return Err("the program has no name".into());
+        return Err("the program name is empty".into());
     }
     if program
         .env
         .iter()
         .any(|(k, _)| k.is_empty() || k.contains('='))
     {
-        return Err("a variable's name is empty or holds \"=\"".into());
+        return Err("an environment variable name is empty or contains \"=\"".into());
     }
     Ok(())
 }

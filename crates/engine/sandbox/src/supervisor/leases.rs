@@ -1,5 +1,5 @@
-//! Runs that may not live beyond a moment unless their daemon moves it. The moment is one of the clock that goes on while the machine
-//! sleeps, and so is the timer: whoever is frozen in time is killed when it wakes. That the daemon is stopped or dead changes nothing.
+//! Kills runs whose lease the daemon has not renewed, even if the daemon is dead. The clock
+//! includes suspend time, so expired runs are killed on resume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -129,7 +129,7 @@ impl Leases {
         match timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &timer) {
             Ok(_) => self.armed = next,
             // No moment that can be said is refused; if one is, it is tried again in the next round.
-            Err(e) => super::say(&format!("cannot set the timer of leases: {e}")),
+            Err(e) => super::say(&format!("cannot set the lease timer: {e}")),
         }
     }
 }
@@ -144,7 +144,7 @@ pub fn too_late() -> RunReport {
 
 fn why() -> String {
     format!(
-        "its node had no answer of a leader for {LEASE_KILL}, and it may run once only, so it was ended before another node begins it; it is tried again, and uses up no retry"
+        "the node could not reach a leader for {LEASE_KILL}, so the task was killed to keep it from running on two nodes at once; it will be rescheduled without using a retry"
     )
 }
 

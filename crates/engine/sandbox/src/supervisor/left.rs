@@ -1,6 +1,5 @@
-//! What a task's program has left running when it is over. Whoever reads its output through a pipe waits for all that hold it, so
-//! they have a while to end by themselves: `tee` at the end of its input, or work that a script began with `&`. Then they are asked
-//! to end, and the report says so.
+//! Handles background processes left when a task's program exits. They get a grace period to finish
+//! writing, then are stopped and listed in the report.
 
 use std::time::{Duration, Instant};
 
@@ -100,7 +99,7 @@ fn told(rest: &[u32]) -> String {
         n => (format!("{n} programs"), "were"),
     };
     format!(
-        "{LEFT_RUNNING} {many} running ({}), which {they} ended: a script waits for what it began with `wait`",
+        "{LEFT_RUNNING} {many} running ({}), which {they} stopped: use `wait` in the script to wait for background processes",
         names.join(", ")
     )
 }

@@ -1,4 +1,4 @@
-//! What a report says of the limits that a run hit: which, how large it was, and how far the run went.
+//! Describes the limits that a run hit and its usage in the run report.
 
 use prism_types::{ExitStatus, KILLED_MEANWHILE, MilliCpu, Millis, RAN_OUT, RunReport, StopCause};
 
@@ -34,7 +34,7 @@ pub fn name_them(
         notes.push(std::mem::take(&mut report.detail));
     }
     if let (StopCause::Timeout, Some(limit)) = (report.cause, run.limits.timeout) {
-        notes.push(format!("its time limit of {limit} passed"));
+        notes.push(format!("exceeded its time limit of {limit}"));
     }
     if run.outlived_grace {
         notes.push(prism_types::OUTLIVED_GRACE.to_owned());
@@ -43,7 +43,7 @@ pub fn name_them(
     let is_of_others = outcome.out_of_memory && outcome.within_limit;
     if report.cause == StopCause::OutOfMemory && is_of_others {
         notes.push(format!(
-            "the memory of the machine, or of all of this account or container, {RAN_OUT}; it had {} of its own {}",
+            "the node, account or container {RAN_OUT} of memory; this run used {} of its {} limit",
             size(report.memory_peak),
             size(memory)
         ));
@@ -51,7 +51,7 @@ pub fn name_them(
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let others = match few && matches!(run.kind, Kind::Exec(_)) {
-            true => "; all programs of the sandbox share that limit (--memory)",
+            true => "; all processes in the sandbox share that limit (--memory)",
             false => "",
         };
         notes.push(format!("limit {}, peak {peak}{others}", size(memory)));
@@ -88,7 +88,7 @@ pub fn name_them(
             && let Some(all) = cgroup::SharedLimit::processes().limit
         {
             notes.push(format!(
-                "more likely that of {all} for all of this account, service or container (TasksMax)"
+                "the more likely cause is the shared limit of {all} for this account, service or container (TasksMax)"
             ));
         }
     }
@@ -137,19 +137,21 @@ impl Files {
         let much = memory > 0 && self.bytes >= memory / 4;
         let small = self.largest < memory / 4 && report.memory_peak >= memory / 4 * 3;
         let what = if report.cause == StopCause::OutOfMemory && much {
-            format!("{} of it are files, which are in memory", size(self.bytes))
+            format!("in-memory files use {} of that", size(self.bytes))
         } else if report.cause == StopCause::OutOfMemory && blocks > 0 && small {
             // A shell that outlives the killed program may have removed them.
             let largest = size(self.largest);
-            format!("no program of it had more than {largest}, and its files are in memory too")
+            format!("no process used more than {largest}, but in-memory files also count")
         } else if failed && blocks > 0 && free <= blocks / 100 {
-            "its space for files, in memory, is full".to_owned()
+            "its in-memory file system is full".to_owned()
         } else if failed && inodes > 0 && free_inodes == 0 {
-            "its space for files, in memory, has no room for another file (inodes)".to_owned()
+            "its in-memory file system has no free inodes".to_owned()
         } else {
             return None;
         };
-        Some(format!("{what}; `resources.disk` puts them on the disk"))
+        Some(format!(
+            "{what}; set `resources.disk` to store files on disk"
+        ))
     }
 }
 
@@ -163,7 +165,7 @@ fn refused_memory(report: &RunReport, limit: u64) -> Option<String> {
     (near && report.cause == StopCause::None).then(|| {
         let (peak, limit) = (size(report.memory_peak), size(limit));
         format!(
-            "a program in it came to {peak}; above {limit} each is refused more memory, and what it was to print may be missing"
+            "a process reached {peak}; allocations fail above {limit} per process, so some output may be missing"
         )
     })
 }
@@ -181,7 +183,7 @@ fn held_back(report: &RunReport, limit: MilliCpu) -> Option<String> {
         .then(|| {
             let used = Millis(used / 1_000);
             format!(
-                "its limit of {limit} cpu held it back: it had {used} of a processor in {}",
+                "throttled by its limit of {limit} cpu: it got {used} of CPU time in {}",
                 report.wall
             )
         })
@@ -192,7 +194,7 @@ fn held_back_at_times(run: &Run, wall: Millis) -> Option<String> {
     let seconds = run.crowding.held_back.as_secs();
     let (limit, time) = (run.limits.cpu, Millis(seconds * 1_000));
     (seconds > 0 && time.0 >= wall.0 / 5)
-        .then(|| format!("its limit of {limit} cpu held it back for {time} or more"))
+        .then(|| format!("throttled by its limit of {limit} cpu for at least {time}"))
 }
 
 /// What is to be told of a stream of which not all was kept.
@@ -262,7 +264,7 @@ mod tests {
         };
         let many = files(60 << 20, 64 << 20);
         let text = told(many, StopCause::OutOfMemory, 0);
-        assert!(text.starts_with("60 MiB of it are files"), "{text}");
+        assert!(text.starts_with("files use 60 MiB"), "{text}");
         assert!(text.contains("`resources.disk`"), "{text}");
         assert_eq!(told(many, StopCause::None, 1), "");
         assert_eq!(
@@ -272,10 +274,7 @@ mod tests {
         assert_eq!(told(Files::default(), StopCause::OutOfMemory, 0), "");
         let removed = Files::of(room(0, 64 << 20), 2 << 20);
         let text = told(removed, StopCause::OutOfMemory, 0);
-        assert!(
-            text.contains("2 MiB, and its files are in memory"),
-            "{text}"
-        );
+        assert!(text.contains("2 MiB, but in-memory files"), "{text}");
         let full = files(16 << 20, 16 << 20);
         assert!(full.refused() && !many.refused() && !Files::default().refused());
         assert!(told(full, StopCause::None, 1).contains("is full"));

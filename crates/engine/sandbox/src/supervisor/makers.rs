@@ -1,4 +1,4 @@
-//! The supervisor's makers ([`crate::maker`]): made at need, one kept, the others gone when there is nothing to do.
+//! Pool of spawner processes. Grows on demand and shrinks to one when idle.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
@@ -172,7 +172,7 @@ impl Supervisor {
             && self.run(index).is_some_and(|run| run.id == id)
             && self.has_no_process(index)
         {
-            let why = "the process that prepares sandboxes was killed before it began";
+            let why = "the sandbox spawner was killed before the program started";
             self.table[index].failed(why);
             self.hear_children();
         }

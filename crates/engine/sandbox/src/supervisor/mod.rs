@@ -1,8 +1,5 @@
-//! The supervisor: a small process with one thread that owns every run of a node, so that the daemon may die and come back.
-//!
-//! One loop over epoll; each round collects what happened and tells it in one journal write and one frame. Nothing waits in it
-//! but the loop itself. `requests` is what daemons ask, `launch` begins runs and `inside` programs in them, by `makers` where it
-//! can; `ending` ends them, `output` carries their streams.
+//! Single-threaded process that owns all runs on a node so that the daemon can restart. Each epoll
+//! iteration batches its events into one journal write and one frame. Handlers must not block.
 
 mod beginning;
 mod bootstrap;
@@ -151,13 +148,13 @@ fn serve(detached: bootstrap::Detached, args: &bootstrap::Arguments) -> ! {
             match supervisor.work() {
                 Ok(()) => prism_sys::process::exit(0),
                 Err(why) => {
-                    say(&format!("the supervisor stops: {why}"));
+                    say(&format!("the supervisor is stopping: {why}"));
                     prism_sys::process::exit(1)
                 }
             }
         }
         Err(why) => {
-            say(&format!("the supervisor does not start: {why}"));
+            say(&format!("the supervisor cannot start: {why}"));
             ready.fail(&why)
         }
     }

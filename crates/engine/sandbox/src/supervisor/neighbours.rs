@@ -1,14 +1,9 @@
-//! Keeping a run that is always at its processor limit out of its neighbours' way.
+//! Pins runs that saturate their CPU quota, and keeps Prism's own processes off those CPUs. A quota
+//! alone lets a busy run add scheduling latency on every CPU. Bursty runs stay unpinned so that
+//! they can use any idle CPU.
 //!
-//! A quota says how long a run computes, not where: one with a quota of one processor is now on this one and now on that, one with
-//! many threads on all of them for a part of the time, and whoever wakes up there waits for a tick of the kernel's scheduler. So a
-//! run that is seen to use its limit up is held on as many processors as it needs, each of which is promised to no more held runs
-//! than it can serve; the others are free for those who compute now and then, and the daemon, the supervisor and whoever starts
-//! programs keep to them. Who is not always busy is held nowhere, since that would make two runs share one processor beside an idle
-//! one. (Netflix's titus-isolate moves containers by predicted use, for the same reason.)
-//!
-//! The exception is a task that asked for whole processors: it has them from its first instruction to its end, as programs count their processors as they
-//! begin, and bind their threads to the first ones that they see.
+//! Tasks that request whole CPUs are pinned from the start, because programs count CPUs and bind
+//! their threads at startup.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};

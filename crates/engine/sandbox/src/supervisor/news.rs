@@ -1,4 +1,4 @@
-//! Telling what happened: the journal first, then the daemons; of many short tasks a little later, together.
+//! Writes events to the journal, then sends them to daemons. Events of short tasks are batched.
 
 use std::time::{Duration, Instant};
 
@@ -58,14 +58,14 @@ impl Supervisor {
         match written {
             Ok(()) => {
                 if self.journal_again.take().is_some() {
-                    super::say("the journal is written again");
+                    super::say("journal writes have resumed");
                 }
             }
             Err(e) => {
                 let again = Instant::now() + JOURNAL_AGAIN;
                 if self.journal_again.replace(again).is_none() {
                     super::say(&format!(
-                        "cannot write the journal: {e}; what runs goes on, and it is tried again"
+                        "cannot write the journal: {e}; running work continues and the write will be retried"
                     ));
                 }
             }

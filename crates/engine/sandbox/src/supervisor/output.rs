@@ -1,4 +1,4 @@
-//! A run's output: from its pipe or terminal into segment files of bounded number.
+//! Copies a run's output from its pipe or terminal into a bounded set of segment files.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -184,7 +184,7 @@ fn make_last(dir: &Path) -> io::Result<()> {
     match missing > OWN {
         true => Err(io::Error::new(
             io::ErrorKind::StorageFull,
-            format!("{} is not there", dir.display()),
+            format!("{} does not exist", dir.display()),
         )),
         false => fs::create_dir_all(dir),
     }
@@ -396,13 +396,13 @@ impl Input {
     /// When it is closed, or so much waits already that this has to wait too.
     pub fn add(&mut self, bytes: &[u8], eof: bool) -> Result<(), RuntimeError> {
         if self.closing {
-            let closed = "standard input was closed already";
+            let closed = "standard input is already closed";
             return Err(RuntimeError::Invalid(closed.into()));
         }
         // What is larger by itself would never fit.
         if !self.waiting.is_empty() && self.waiting.len() + bytes.len() > MAX_WAITING {
             return Err(RuntimeError::Busy(format!(
-                "{} bytes of standard input wait to be read already; send the rest later",
+                "{} bytes of standard input are still unread; send the rest later",
                 self.waiting.len()
             )));
         }

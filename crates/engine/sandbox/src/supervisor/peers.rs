@@ -1,4 +1,4 @@
-//! The daemons that are connected (one, as a rule): reading their frames, and writing to them without ever waiting.
+//! Non-blocking framed connections to daemons.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -107,7 +107,9 @@ impl Peer {
     /// When too much waits already.
     pub fn send<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
         if self.outgoing.len() - self.sent > MAX_WAITING {
-            return Err(io::Error::other("it does not read"));
+            return Err(io::Error::other(
+                "the daemon is not reading from its socket",
+            ));
         }
         self.outgoing = wire::frame(value, std::mem::take(&mut self.outgoing))?;
         Ok(())

@@ -1,4 +1,4 @@
-//! Which processors are promised to runs that are held on them ([`super::neighbours`]), and which are left.
+//! Tracks which CPUs are reserved for pinned runs.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
-//! Plain programs that start without a copy of this process, where nothing stands against it: no files to write first, no
-//! terminal, a directory that is there. The others are forked; see `child::plain`.
+//! Starts unsandboxed programs without forking when they need no files, terminal or new directory.
+//! `child::plain` handles the rest.
 
 use std::fs::{File, OpenOptions};
 use std::os::fd::{AsFd, OwnedFd};
@@ -41,9 +41,9 @@ impl Apart {
         let (step, error) = self.start.failure()?;
         let what = match step {
             Step::Join => "join the cgroup",
-            Step::Limit => "limit its resources",
+            Step::Limit => "set resource limits",
             Step::Directory => "enter working directory",
-            Step::Streams => "place a stream",
+            Step::Streams => "redirect a standard stream",
             Step::Exec => {
                 return Some(child::why(
                     (&self.name, &self.path),

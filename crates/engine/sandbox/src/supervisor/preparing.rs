@@ -1,5 +1,4 @@
-//! Where files are given to a sandbox one by one ([`Owners::Given`]), the first task of an image takes long to prepare. That time is not
-//! the task's.
+//! Excludes the time spent changing the owners of a new image's files from a task's run time.
 
 use std::time::{Duration, Instant};
 

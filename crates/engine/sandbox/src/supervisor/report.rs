@@ -1,4 +1,4 @@
-//! The report of a run that is over.
+//! Builds the report of a finished run.
 
 use prism_sys::process::Ended;
 use prism_sys::table::State;
@@ -88,7 +88,7 @@ impl Supervisor {
         }
         if report.cause == StopCause::None && run.phase == Phase::Starting {
             report.cause = StopCause::StartFailed;
-            report.detail = "it was killed while it was prepared".into();
+            report.detail = "killed during startup".into();
         }
         if report.cause == StopCause::None
             && (unhappy || own)

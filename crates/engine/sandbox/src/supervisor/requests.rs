@@ -1,4 +1,4 @@
-//! What daemons ask, and their comings and goings.
+//! Handles daemon connections and requests.
 
 use std::os::fd::AsFd;
 
@@ -268,7 +268,9 @@ impl Supervisor {
 
     fn signal(&mut self, id: &RunId, signal: i32) -> Result<Answer, RuntimeError> {
         if !(1..=64).contains(&signal) {
-            return Err(RuntimeError::Invalid(format!("{signal} is no signal")));
+            return Err(RuntimeError::Invalid(format!(
+                "{signal} is not a valid signal"
+            )));
         }
         let missing = || RuntimeError::NotFound(format!("run {id} is not running"));
         let index = *self.by_id.get(id).ok_or_else(missing)?;

@@ -1,5 +1,5 @@
-//! Tasks that were handed over ahead of short ones, and are stuck behind long ones, go back to the daemon: here nobody could give them to
-//! another node, or keep them from beginning.
+//! Returns prefetched tasks stuck behind long-running ones to the daemon so that they can be
+//! rescheduled or cancelled.
 
 use std::time::Instant;
 

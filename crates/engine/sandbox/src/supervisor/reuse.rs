@@ -1,4 +1,4 @@
-//! Sandboxes that run one short task of a job after another ([`crate::child::reused`]): when one is made, who gets it next, and its end.
+//! Creates, assigns and retires sandboxes that are reused for a job's short tasks.
 
 use std::collections::HashMap;
 use std::fs::File;

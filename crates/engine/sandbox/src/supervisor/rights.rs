@@ -1,4 +1,4 @@
-//! What this process may do of all that sandboxes are made with, found out before it enters a namespace: there is no way back.
+//! Checks the privileges needed for sandboxes before entering a namespace, which cannot be undone.
 
 use std::fs::File;
 use std::io;
@@ -79,7 +79,7 @@ pub fn refused_mounts(proof: SingleThread, kinds: i32) -> Option<String> {
             let ended = process::reap(Some(pid), true).ok()??;
             let step = usize::try_from(libc::WEXITSTATUS(ended.status)).ok()?;
             Some(format!(
-                "{}: it is forbidden here",
+                "{}: not permitted here",
                 STEPS.get(step.checked_sub(1)?)?
             ))
         }

@@ -1,5 +1,5 @@
-//! Room for processes where an account, a container or a service may have few of them, and for open files: so many runs begin at once as
-//! fit with what they will need. A program that finds no room for a process of its own fails, and nobody can help it then.
+//! Limits concurrent starts to fit process and open file limits, because a program that fails to
+//! fork after starting cannot be rescued.
 
 use std::collections::HashSet;
 use std::os::fd::AsRawFd;

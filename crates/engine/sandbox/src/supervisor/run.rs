@@ -1,4 +1,4 @@
-//! One live run, as the supervisor knows it.
+//! State of one active run.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;

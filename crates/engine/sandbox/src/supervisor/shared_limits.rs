@@ -1,5 +1,5 @@
-//! Where runs have no groups of their own, as in a container, the kernel counts only for all together whom it kills for memory and
-//! refuses a process; with groups, whom it refuses one for a limit above them. So what it counts is noted in the runs that are live at that time.
+//! Attributes OOM kills and failed forks in an enclosing cgroup to the runs active at the time,
+//! because the kernel does not count them per run.
 
 use prism_types::{ExitStatus, RAN_OUT, RunReport, StopCause};
 
@@ -53,13 +53,13 @@ impl SharedLimits {
         if hits.killed {
             // As it is now: a container's can be changed.
             let memory = match SharedLimit::memory().limit {
-                Some(limit) => format!("the {} of memory of {}", size(limit), whose()),
-                None => "the machine's memory".to_owned(),
+                Some(limit) => format!("the {} of memory available to {}", size(limit), whose()),
+                None => "the node's memory".to_owned(),
             };
             notes.push(match report.cause {
                 StopCause::OutOfMemory => format!("{memory} {RAN_OUT}"),
                 _ => format!(
-                    "{memory} ran out and the kernel killed a program; if it was one of these, its work may be missing"
+                    "{memory} ran out and the kernel killed a process; if it belonged to this run, some results may be missing"
                 ),
             });
         }
@@ -69,7 +69,7 @@ impl SharedLimits {
             && let Some(limit) = SharedLimit::processes().limit
         {
             notes.push(format!(
-                "the limit of {limit} processes and threads of {} was hit",
+                "the limit of {limit} processes and threads for {} was hit",
                 whose()
             ));
         }

@@ -1,5 +1,5 @@
-//! What cannot start for want of something that others will give back: processes, open files, memory, namespaces. It waits here and is
-//! tried again when a run ends, or a moment later; it fails once nothing is left that could make room.
+//! Retries starts that failed for lack of processes, descriptors, memory or namespaces. A start
+//! fails permanently once no other run could free the resource.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -233,7 +233,7 @@ impl Supervisor {
         }
         if self.is_at_own_limit(&asked) {
             report.detail = format!(
-                "{}: as many processes and threads run in this sandbox as may; end some of them, or make one with more `pids`",
+                "{}: this sandbox has reached its limit of processes and threads; stop some, or create a sandbox with a higher `pids` limit",
                 step_of(&report.detail)
             );
             return Some(over);
@@ -276,18 +276,19 @@ impl Supervisor {
         let limit = match lack {
             Lack::Processes => match self.most_processes() {
                 Some(most) if self.processes().0 >= most - most / 4 => format!(
-                    "this account may have {most} processes and threads (`ulimit -u`), and has them; end some, or have that limit raised"
+                    "this account has reached its limit of {most} processes and threads (`ulimit -u`); stop some, or raise the limit"
                 ),
-                _ => "this machine, or the container or service that Prism runs in, allows no more processes and threads; end some, or raise \
-                      that limit (docker run --pids-limit, TasksMax= of a service)"
+                _ => "the node, container or service has reached its limit of processes and \
+                 threads; stop some, or raise the limit (docker run --pids-limit, or the \
+                 service's TasksMax=)"
                     .to_owned(),
             },
             Lack::Files => {
                 let most = getrlimit(Resource::Nofile).current;
                 let most = most.map_or_else(String::new, |most| format!("{most} "));
-                format!("no more than {most}files may be open (`ulimit -n`); have that limit raised")
+                format!("the limit of {most}open files was reached (`ulimit -n`); raise the limit")
             }
-            Lack::Memory => "this machine has too little memory left".to_owned(),
+            Lack::Memory => "this node does not have enough free memory".to_owned(),
             Lack::Namespaces => hints::NO_MORE_NAMESPACES.to_owned(),
         };
         format!("{}: {limit}", step_of(why))

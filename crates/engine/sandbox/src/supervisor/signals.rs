@@ -1,4 +1,4 @@
-//! Whom a signal for a command or a sandbox reaches. Each command is a session of its own, as if it had a terminal window to itself.
+//! Delivers signals to commands and sandboxes. Each command has its own session.
 
 use std::collections::BTreeSet;
 

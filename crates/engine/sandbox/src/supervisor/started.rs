@@ -1,4 +1,4 @@
-//! Hearing from a run's child how far it came, and telling that the run has begun.
+//! Reads a child's startup status and reports that the run has started.
 
 use std::os::fd::AsFd;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! What the supervisor holds, and the small steps that every part of it needs.
+//! Supervisor state and shared helpers.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
@@ -201,12 +201,12 @@ fn parts(
     let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
     let mut slots = Slots::new(proof, isolates && !user, seed);
     if !isolates {
-        let none = Template::none().map_err(|e| err("name this mount namespace", e))?;
+        let none = Template::none().map_err(|e| err("open the current mount namespace", e))?;
         return Ok((slots, none));
     }
     let owners = slots
         .settle_owners(&home.dir)
-        .map_err(|e| err("make a user namespace", e))?;
+        .map_err(|e| err("create a user namespace", e))?;
     let plan = template::Plan {
         home: &home.dir,
         user,
@@ -240,7 +240,7 @@ impl Supervisor {
             }
             Err(why) => {
                 super::say(&format!(
-                    "sandboxes go on with the programs of before: {why}"
+                    "cannot refresh the sandbox template; continuing with the previous one: {why}"
                 ));
                 self.template.of = Some(Stamp::now());
             }
@@ -266,16 +266,17 @@ impl Supervisor {
         let kind = (no_namespaces.is_none(), args.user.is_some());
         let (slots, template) = parts(proof, &home, kind, seed)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
-        let (launcher, table) = records(launcher).map_err(|e| err("map the table", e))?;
+        let (launcher, table) =
+            records(launcher).map_err(|e| err("map the process status table", e))?;
         let mut this = Self {
             proof,
             idle: args.idle,
-            epoll: epoll.map_err(|e| err("make an epoll", e.into()))?,
+            epoll: epoll.map_err(|e| err("create an epoll instance", e.into()))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
-            wake: wake().map_err(|e| err("make an eventfd", e))?,
+            wake: wake().map_err(|e| err("create an eventfd", e))?,
             table,
             launcher,
-            runs: Unforked::new(MAX_RUNS).map_err(|e| err("set memory aside", e))?,
+            runs: Unforked::new(MAX_RUNS).map_err(|e| err("reserve memory", e))?,
             free: Vec::new(),
             by_id: HashMap::new(),
             by_pid: HashMap::new(),
@@ -304,7 +305,7 @@ impl Supervisor {
             programs: first_programs(),
             makers: Makers::default(),
             reusable: super::reuse::Pool::default(),
-            news: news().map_err(|e| err("make a pipe", e))?,
+            news: news().map_err(|e| err("create a pipe", e))?,
             user: args.user,
             life: now().0,
             lost: false,
@@ -319,7 +320,7 @@ impl Supervisor {
             floods: Floods::default(),
             unheard: Unheard::default(),
             unsaved: Unsaved::default(),
-            leases: Leases::new().map_err(|e| err("make a timer", e))?,
+            leases: Leases::new().map_err(|e| err("create a timer", e))?,
             shortage: Shortage::default(),
             room: Room::default(),
             null: open_null().map_err(|e| err("open /dev/null", e))?,
@@ -354,7 +355,7 @@ impl Supervisor {
                     wall: now().since(run.started),
                     ..RunReport::not_started(
                         run.started,
-                        "its machine was restarted, or its supervisor died while it ran",
+                        "the node rebooted or its supervisor died during the run",
                     )
                 });
                 self.journal.note(&Record::Run(run.clone()));
@@ -441,7 +442,7 @@ impl Supervisor {
         } else if self.home.due.is_none_or(|due| due <= now) {
             self.home.due = Some(now + HOME_LOOK);
             if self.home.is_removed() {
-                super::say("its directory was removed: it ends what it runs");
+                super::say("the supervisor's directory was removed; stopping all running work");
                 self.shut_down();
             }
         }

@@ -1,4 +1,4 @@
-//! The pipes of a run, or the socket that its terminal comes by.
+//! Creates a run's pipes, or the socket that receives its terminal.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Processes of a plain run that this account may not kill, as after `sudo`. The run ends without them, and its report names them.
+//! Reports unsandboxed processes that this account cannot kill, such as those started with `sudo`.
+//! The run finishes without them.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -81,7 +82,7 @@ fn told(survivors: &[u32]) -> String {
         n => format!(" and {n} more"),
     };
     format!(
-        "what it began as another user ({}{more}) may not be ended by this account and runs on; {}: sudo kill {}",
+        "processes started as another user ({}{more}) cannot be killed by this account and are still running; {}: sudo kill {}",
         names.join(", "),
         crate::hints::where_it_ran(),
         numbers.join(" ")

@@ -1,5 +1,5 @@
-//! Tasks whose data leave no room for their code. The kernel kills nothing as long as it can drop a page of a file, so they read their own
-//! program from the disk over and over, for hours.
+//! Detects tasks that thrash at their memory limit. The kernel evicts code pages instead of
+//! OOM-killing, so such tasks can stall for hours.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ impl Thrashing {
     /// What its report says of it.
     pub fn told(&self) -> Option<String> {
         let time = prism_types::Millis(self.held_back.as_secs() * 1_000);
-        (time.0 > 1_000).then(|| format!("its limit of memory held it back for {time}: it read its program from the disk over and over"))
+        (time.0 > 1_000).then(|| format!("stalled for {time} at its memory limit, repeatedly reloading its code from disk (thrashing)"))
     }
 
     /// `now` is none while it has room. `share`: thousandths of one processor that it may use. Answers whether it is to be ended.

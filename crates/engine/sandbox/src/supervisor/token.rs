@@ -1,4 +1,4 @@
-//! What the supervisor's epoll waits for.
+//! Tokens that identify epoll event sources.
 
 use std::os::fd::BorrowedFd;
 

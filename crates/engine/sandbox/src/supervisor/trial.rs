@@ -1,5 +1,5 @@
-//! What works here, by a real sandbox that is made, used and thrown away: with the file systems, groups and ids that work will have, by
-//! the code that will make it.
+//! Checks the host by running a disposable sandbox with the same code, file systems, cgroups and
+//! IDs as real work.
 
 use std::fs;
 use std::io::Read;
@@ -82,7 +82,7 @@ impl Supervisor {
         }
         if let Some(lost) = crate::oom_score::oom_score_warning().filter(|_| self.driver.is_none())
         {
-            let found = Err("work cannot count larger than its server".to_owned());
+            let found = Err("tasks cannot be given a higher OOM score than the server".to_owned());
             all.push(capability("oom-score", false, found, lost));
         }
         all.extend(mapped_ids(self.template.owners).filter(|_| works));
@@ -108,7 +108,7 @@ impl Supervisor {
             .and_then(|()| fs::write(sent.join("file"), "sent\n"))
             .and_then(|()| open_to_all(&sent));
         let tried = made
-            .map_err(|e| format!("make {}: {e}", sent.display()))
+            .map_err(|e| format!("create {}: {e}", sent.display()))
             .and_then(|()| self.run_to_end(&launch(&at, on_disk)?));
         if let Ok(home) = fs::File::open(&self.home.dir) {
             // What is left is tried again with the next.
@@ -125,14 +125,16 @@ impl Supervisor {
             "memory".to_owned()
         };
         match tried {
-            Ok(()) => Ok(format!("made and used, with its files in {place}")),
+            Ok(()) => Ok(format!("created and tested, with its files in {place}")),
             Err(why) if on_disk => Err(format!("in {place}: {why}")),
             Err(why) => Err(why),
         }
     }
 
     fn run_to_end(&mut self, launch: &Launch) -> Result<(), String> {
-        let index = self.place().ok_or("too many runs are live")?;
+        let index = self
+            .place()
+            .ok_or("too many tasks and sandboxes are running")?;
         let needs = Needs {
             namespaces: true,
             group: true,
@@ -165,7 +167,7 @@ impl Supervisor {
                         process::kill(pid.cast_signed(), libc::SIGKILL)?;
                     }
                     process::reap(Some(pid), true)?;
-                    Ok(said.unwrap_or_else(|| "it did not end in time".into()))
+                    Ok(said.unwrap_or_else(|| "the test program timed out".into()))
                 }
             }
         });
@@ -176,7 +178,7 @@ impl Supervisor {
             (_, State::Ended { status: 0, .. }) => Ok(()),
             (_, State::Failed(why)) => Err(why),
             (said, _) if !said.is_empty() => Err(said.trim().replace('\n', "; ")),
-            _ => Err("its program was killed".into()),
+            _ => Err("the test program was killed".into()),
         }
     }
 }
@@ -189,10 +191,13 @@ fn mapped_ids(owners: Owners) -> Option<Capability> {
     let found = match owners {
         Owners::Same => return None,
         Owners::Shown { .. } => Ok("mounted".to_owned()),
-        Owners::Given(_) => Err("no overlay can lie over one of the data".to_owned()),
+        Owners::Given(_) => {
+            Err("overlayfs cannot use an ID-mapped mount of the data directory".to_owned())
+        }
     };
-    let lost = "all sandboxes that root starts share one range of user ids, and files are given to it one by one, which takes time with a new \
-                image; Linux 5.19 has them on ext4, xfs and btrfs";
+    let lost = "all sandboxes started by root share one user ID range, and the first use \
+     of an image is slow because each file must change owner; ID-mapped mounts \
+     need Linux 5.19 and ext4, xfs or btrfs";
     Some(capability("idmapped-mounts", false, found, lost))
 }
 
@@ -201,34 +206,37 @@ fn without_users(uid: Option<u32>) -> Capability {
     let is_root = uid == Some(0);
     let given = is_root || uid.is_some_and(subids::were_given);
     let found = match given {
-        true => "the further ids of this account could not be used",
-        false => "this account has no further ids",
+        true => "this account's subordinate IDs could not be used",
+        false => "this account has no subordinate IDs",
     };
     let hint = match given {
         true if is_root => subids::FOR_ROOT,
         true if rustix::thread::no_new_privs().unwrap_or(false) => {
-            "the programs that map them get no powers under no-new-privileges: leave that out of docker run, or `allowPrivilegeEscalation: false` out of \
-             the pod, or NoNewPrivileges= out of the service"
+            "newuidmap and newgidmap do not work under no-new-privileges: remove that \
+             option from docker run, `allowPrivilegeEscalation: false` from the pod, or \
+             NoNewPrivileges= from the service"
         }
         true if subids::has_other_group() => subids::OWN_GROUP,
         // There the kernel does not heed that these two belong to root.
         true if crate::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
-            "give the programs that map them in this container their powers: chmod u-s /usr/bin/newuidmap /usr/bin/newgidmap && \
-             setcap cap_setuid+ep /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
+            "give newuidmap and newgidmap file capabilities in this container: chmod \
+             u-s /usr/bin/newuidmap /usr/bin/newgidmap && setcap cap_setuid+ep \
+             /usr/bin/newuidmap && setcap cap_setgid+ep /usr/bin/newgidmap"
         }
         true if Path::new("/usr/bin/newuidmap").exists() => {
-            "newuidmap and newgidmap refuse: they have to be set-uid root"
+            "newuidmap and newgidmap failed: they must be setuid root"
         }
-        true => "install uidmap, whose newuidmap and newgidmap belong to root and are set-uid",
+        true => "install uidmap, which provides setuid-root newuidmap and newgidmap",
         false if uid.is_some_and(|uid| subids::name_of(uid).is_none()) => {
-            "only an id with an account gets them: run as one that has a range in /etc/subuid and /etc/subgid, or as root"
+            "this user ID has no account: run as a user with a range in /etc/subuid and /etc/subgid, or as root"
         }
         false if Path::new("/usr/bin/newuidmap").exists() => {
-            "give this account a range that is nobody else's in /etc/subuid and /etc/subgid: usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"
+            "give this account an unused range in /etc/subuid and /etc/subgid: usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"
         }
         false => {
-            "install uidmap, and give this account a range that is nobody else's in /etc/subuid and /etc/subgid: \
-             usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST NAME"
+            "install uidmap, and give this account an unused range in /etc/subuid and \
+             /etc/subgid: usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST \
+             NAME"
         }
     };
     Capability {
@@ -236,7 +244,7 @@ fn without_users(uid: Option<u32>) -> Capability {
         works: false,
         found: found.into(),
         lost: format!(
-            "in sandboxes there is no user but root, and archives with other owners are not unpacked; {hint}"
+            "sandboxes support only the root user and cannot unpack archives with other owners; {hint}"
         ),
         required: false,
     }
@@ -247,15 +255,17 @@ fn shared_proc() -> Capability {
     let covered = crate::host_mounts::in_proc();
     // Engines make this read-only unless they are told not to.
     let mend = match covered.is_empty() || covered.iter().any(|point| point == "/proc/sys") {
-        true => "start it with docker run --security-opt systempaths=unconfined, or a pod with `hostUsers: false` and `procMount: Unmasked`".to_owned(),
-        false => format!("no flag lifts what lxcfs, a GPU's runtime or a volume mounts there: {}", covered.join(", ")),
+        true => "start the container with docker run --security-opt systempaths=unconfined, or set `hostUsers: false` and `procMount: Unmasked` in the pod".to_owned(),
+        false => format!("no flag can unmask these mounts from lxcfs, a GPU runtime or a volume: {}", covered.join(", ")),
     };
     Capability {
         name: "proc".into(),
         works: false,
-        found: "this container covers parts of /proc, so the kernel allows no other".into(),
+        found:
+            "this container masks parts of /proc, so the kernel does not allow a new /proc mount"
+                .into(),
         lost: format!(
-            "sandboxes see the container's processes in place of their own, so `ps` and the like fail or are wrong in them, and command lines can be read; {mend}"
+            "sandboxes see the container's processes instead of their own and can read their command lines; tools such as `ps` fail or show wrong results; {mend}"
         ),
         required: false,
     }
@@ -271,7 +281,7 @@ fn no_programs(dir: &Path) -> Capability {
             dir.display()
         ),
         lost: format!(
-            "programs and scripts that are sent with a job cannot be run by their name; {}",
+            "programs and scripts uploaded with a job cannot be executed directly; {}",
             hints::ELSEWHERE
         ),
         required: false,
@@ -317,7 +327,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         layers: vec![at.join("sent")],
         scratch: if on_disk {
             let dir = at.join("scratch");
-            fs::create_dir_all(&dir).map_err(|e| format!("make {}: {e}", dir.display()))?;
+            fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
             Scratch::Disk { dir, bytes: memory }
         } else {
             Scratch::Memory { bytes: memory }

@@ -1,5 +1,5 @@
-//! Output of what a program left running in its sandbox. The program is over and its output complete, but whoever goes on writing must
-//! neither be ended for it (a closed pipe) nor wait for ever (a full one): it is read and thrown away.
+//! Drains and discards background output after a command exits, so that writers neither block nor
+//! get `SIGPIPE`.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,5 +1,5 @@
-//! Output that waits for room on a full disk, or for a reader without whom it would have to be dropped. Whoever writes it waits too, and a
-//! run that is over is told of only when all that it said can be read: its result is in there.
+//! Holds output that is waiting for disk space or a reader, blocking the writer. A run is reported
+//! as finished only once all its output is readable, because the output contains its result.
 
 use std::time::{Duration, Instant};
 
@@ -82,7 +82,7 @@ impl Supervisor {
         let for_reader = unsaved.iter().any(Segments::waits_for_reader);
         if !for_reader {
             super::say(&format!(
-                "{}: its output waits for room on the disk",
+                "{}: output is waiting for free disk space",
                 run.id
             ));
         }

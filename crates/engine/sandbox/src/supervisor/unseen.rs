@@ -1,4 +1,4 @@
-//! Programs that were not found where they were to run, though they are on the machine: what the run sees instead, and what to do.
+//! Explains why a program was not found when it was not uploaded or is not visible in the sandbox.
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ pub fn explained(asked: &Asked, why: &str) -> Option<String> {
     let is_task = matches!(asked, Asked::Launch(_));
     if is_sent(program, name) {
         let sent = match is_task {
-            true => "a task has only the files that its job names: add it to `files:`",
+            true => "a task has only the files listed in its job: add it to `files:`",
             false => "a sandbox has only the files that were copied into it: `prismctl sandbox cp`",
         };
         return Some(format!("{why}; {sent}"));
@@ -49,17 +49,17 @@ pub fn explained(asked: &Asked, why: &str) -> Option<String> {
     };
     let seen = match has_image {
         true => "its image",
-        false => "the machine's /usr",
+        false => "the host's /usr",
     };
     let (files, advice) = match is_task {
         true => (
-            "the files that its job names",
-            "add what it needs to `files:`, or run it with `isolation: none`",
+            "the files listed in its job",
+            "add the required files to `files:`, or run with `isolation: none`",
         ),
-        false => ("what was copied into it", "copy it: `prismctl sandbox cp`"),
+        false => ("the files copied into it", "copy it: `prismctl sandbox cp`"),
     };
     Some(format!(
-        "{why}; {place} is on this machine, but a sandbox sees only {seen} and {files}: {advice}"
+        "{why}; {place} exists on the host, but a sandbox sees only {seen} and {files}: {advice}"
     ))
 }
 

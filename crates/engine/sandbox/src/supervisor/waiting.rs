@@ -1,8 +1,5 @@
-//! Launches that wait: for room among the children that are prepared, or for one of their job's lanes.
-//!
-//! Lanes let a daemon hand over the next tasks of a job before there is room for them: the moment one ends the next begins, and
-//! the daemon hears of many ends at once. Some of those that wait are prepared meanwhile, up to the moment before their program:
-//! they are held there, and released when a lane is free.
+//! Queues launches that wait for startup capacity or a job's concurrency slot. The daemon sends
+//! tasks early, and some are prepared up to exec so that they start as soon as a slot is free.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};

@@ -1,6 +1,5 @@
-//! Files and folders as one tar stream, into a sandbox and out of it. The same code packs and unpacks on both sides.
-//!
-//! What the sender has to say travels in the stream as comments of global pax headers, which other readers of tar pass over.
+//! Copies files into and out of sandboxes as tar streams. Sender diagnostics travel as global PAX
+//! comments, which other tar readers ignore.
 
 mod pack;
 mod patterns;

@@ -1,4 +1,4 @@
-//! The sending side.
+//! Packs files into a tar stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};

@@ -1,4 +1,4 @@
-//! Patterns in the paths of a sandbox, which no shell has seen.
+//! Expands glob and brace patterns in sandbox paths.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -17,7 +17,7 @@ pub(crate) fn expand_all(paths: &[String]) -> io::Result<Vec<PathBuf>> {
             made += each.len();
             if made > ALTERNATIVES_MAX {
                 return Err(io::Error::other(format!(
-                    "braces stand for more than {ALTERNATIVES_MAX} paths"
+                    "the braces expand to more than {ALTERNATIVES_MAX} paths"
                 )));
             }
             todo.extend(each.into_iter().rev());
@@ -59,7 +59,7 @@ fn expand(path: &str) -> io::Result<Vec<PathBuf>> {
     }
     if path.split('/').any(|part| part == "**") {
         return Err(io::Error::other(format!(
-            "{path}: ** is not known here; name the folder, or each level with *"
+            "{path}: ** is not supported; specify the directory, or use * for each level"
         )));
     }
     let mut found = vec![PathBuf::from("/")];

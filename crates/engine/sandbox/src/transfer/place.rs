@@ -1,4 +1,5 @@
-//! Where an entry of an archive goes: a name in a folder that is held open, reached without following any link.
+//! Resolves an archive entry's destination to an open directory and a name, without following
+//! links.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -113,12 +114,12 @@ impl Place {
         let moved = at::renameat(&self.dir, self.newest(), &self.dir, &self.name);
         moved.map_err(|e| {
             let why = match e {
-                Errno::BUSY => "it is a mount",
-                Errno::PERM if self.stat().is_some() => "it is a mount, or another account's",
+                Errno::BUSY => "it is a mount point",
+                Errno::PERM if self.stat().is_some() => "it is a mount point or belongs to another user",
                 _ => return e.into(),
             };
             let text = format!(
-                "a copy takes the place of the file that is there, and {why}: copy it into a folder, or write `cp BOX:FILE - > FILE`"
+                "cannot replace the existing file because {why}: copy into a directory, or use `cp BOX:FILE - > FILE`"
             );
             io::Error::new(e.kind(), text)
         })

@@ -1,4 +1,5 @@
-//! One version of a file. Holding it open is enough against its being replaced; against writes in place it is checked afterwards.
+//! Reads a consistent version of a file. The open descriptor guards against replacement, and a
+//! final check detects in-place writes.
 
 use std::fs::{File, Metadata};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -29,7 +30,7 @@ impl Steady {
         let mut file = File::options().read(true).custom_flags(flags).open(path)?;
         let meta = file.metadata()?;
         if !meta.is_file() || rustix::fs::fstatfs(&file)?.f_type == rustix::fs::PROC_SUPER_MAGIC {
-            return Err(io::Error::other("it is not a stored file"));
+            return Err(io::Error::other("it is not a regular file, or is in /proc"));
         }
         file.seek(SeekFrom::Start(from))?;
         Ok(Self {
@@ -61,7 +62,7 @@ impl Steady {
         io::copy(&mut again, &mut io::sink())?;
         match !self.shrunk && again.crc().sum() == self.sum.sum() {
             true => Ok(()),
-            false => Err(io::Error::other("it was written over while it was read")),
+            false => Err(io::Error::other("the file changed while it was being read")),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The time of a file that arrives. Many archives have whole seconds, and build tools must still see that it has changed.
+//! Sets modification times so that build tools notice copied files even when the archive has only
+//! whole seconds.
 
 use std::ffi::OsStr;
 use std::fs::File;

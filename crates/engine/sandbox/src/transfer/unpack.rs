@@ -1,4 +1,5 @@
-//! The receiving side. Names come from a sandbox, so none leads out of the target, and each file is there whole or not at all.
+//! Unpacks an untrusted tar stream. Paths cannot escape the destination, and each file appears
+//! atomically.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -84,7 +85,7 @@ impl<R: Read> Read for Unended<R> {
         match self.0.read(buffer)? {
             0 => Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                "the tar archive broke off",
+                "the tar archive is truncated",
             )),
             read => Ok(read),
         }
@@ -199,7 +200,7 @@ impl Unpacker {
             match part {
                 Component::Normal(name) => names.push(name),
                 Component::CurDir => {}
-                _ => return refuse("this name in the archive leads out of the target"),
+                _ => return refuse("this archive path points outside the destination"),
             }
         }
         self.into |= names.is_empty() && self.top.is_none();
@@ -210,7 +211,11 @@ impl Unpacker {
                 {
                     *name = new
                 }
-                _ => return refuse("the archive holds more than one thing; end the target with /"),
+                _ => {
+                    return refuse(
+                        "the archive has more than one top-level entry; end the destination with /",
+                    );
+                }
             }
         }
         Ok(names.iter().collect())
@@ -247,7 +252,7 @@ impl Unpacker {
         self.target.room = room.ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::FileTooLarge,
-                "the sandbox's disk has no room for it",
+                "not enough space on the sandbox's disk",
             )
         })?;
         Ok(())
@@ -272,14 +277,14 @@ impl Unpacker {
                 self.folders.push((path.to_owned(), mode & 0o1777, time));
             }
             _ if !matches!(kind, None | Some(FileType::RegularFile | FileType::Symlink)) => {
-                return Err(taken("a folder, device or pipe"));
+                return Err(taken("a directory, device or pipe"));
             }
             EntryType::Symlink => place.make(|dir, name| at::symlinkat(&link, dir, name))?,
             EntryType::Link => {
                 let first = self.path_of(&link)?;
                 if self.is_refused(&first) {
                     let why = format!(
-                        "it is another name of {}, which was not copied",
+                        "it is a hard link to {}, which was not copied",
                         first.display()
                     );
                     return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
@@ -335,7 +340,10 @@ fn is_of_one(error: &io::Error) -> bool {
 }
 
 fn taken(by: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::AlreadyExists, format!("{by} has that name"))
+    io::Error::new(
+        io::ErrorKind::AlreadyExists,
+        format!("{by} with that name already exists"),
+    )
 }
 
 /// Long runs of zeroes become holes.

@@ -1,4 +1,4 @@
-//! What holds an image: a directory, an archive, and the name it is asked for by.
+//! Tests malicious image archives, layout directories and names.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Documents: the index, its descriptors, manifests and configurations.
+//! Tests malicious image indexes, descriptors, manifests and configurations.
 
 use std::fs;
 
@@ -77,7 +77,7 @@ fn indexes() -> Vec<DocumentCase> {
                     named(image, Some("b:1")),
                 ]);
             },
-            "name one of",
+            "specify one of",
         ),
         (
             "indexes for ever",

@@ -1,4 +1,4 @@
-//! Layers: paths, kinds of entries, headers, sizes, and what they are compressed with.
+//! Tests malicious layer paths, entry types, headers, sizes and compression.
 
 use std::io::Write;
 
@@ -361,40 +361,40 @@ fn headers() -> Vec<LayerCase> {
         (
             "a directory with content",
             t().raw(b'5', b"a", b"", 0o755, b"x").end(),
-            "only files",
+            "not a file",
         ),
         (
             "a link with content",
             t().raw(b'2', b"a", b"b", 0o755, b"x").end(),
-            "only files",
+            "not a file",
         ),
         (
-            "broken record",
+            "invalid record",
             t().raw(b'x', b"p", b"", 0, b"99 path=a\n")
                 .file("a", b"")
                 .end(),
-            "broken record",
+            "invalid record",
         ),
         (
             "record of length 0",
             t().raw(b'x', b"p", b"", 0, b"0 path=a\n")
                 .file("a", b"")
                 .end(),
-            "broken record",
+            "invalid record",
         ),
         (
             "record without end",
             t().raw(b'x', b"p", b"", 0, b"9 path=a!")
                 .file("a", b"")
                 .end(),
-            "broken record",
+            "invalid record",
         ),
         (
             "record key not text",
             t().raw(b'x', b"p", b"", 0, b"8 \xff\xfe=a\n")
                 .file("a", b"")
                 .end(),
-            "broken record",
+            "invalid record",
         ),
         (
             "nonsense time",

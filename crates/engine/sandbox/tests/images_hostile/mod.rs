@@ -1,5 +1,4 @@
-//! Hostile and broken images: every one is refused with a reason, and leaves nothing behind. `layers` are wrong in what they
-//! unpack to, `documents` in what describes them, `archives` in what holds them.
+//! Tests that malicious and corrupt images are rejected with a reason and leave no files behind.
 
 #![expect(
     clippy::too_many_lines,

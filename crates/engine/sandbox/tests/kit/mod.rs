@@ -1,4 +1,4 @@
-//! Archives and images for the tests, built byte by byte so that they can lie.
+//! Builds test archives and images byte by byte so that they can be malformed.
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
 use std::fs;

@@ -1,6 +1,6 @@
-//! The table of escape probes: Python, one file for each family. A probe begins with a line `#: name | what it stands for`, and
-//! may say in a third part when its control (the same probe outside of a sandbox) finds the way open: `root` where only root of
-//! the host can go it, `route` where the host has a route to the world, `none` where a correct kernel closes it to everybody or the host lacks what it takes.
+//! Loads the Python escape probes. Each starts with `#: name | description`. An optional third
+//! field says when its control run outside the sandbox succeeds: `root` (as host root), `route`
+//! (with an external route) or `none` (never).
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdin, Command, Stdio};

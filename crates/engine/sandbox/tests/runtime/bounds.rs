@@ -1,4 +1,4 @@
-//! What bounds a run, and what is counted of it.
+//! Tests resource limits and accounting.
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::Scratch;

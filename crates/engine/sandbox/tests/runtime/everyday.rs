@@ -1,4 +1,4 @@
-//! What programs take for granted on any machine, and find inside too.
+//! Tests that common Linux facilities work inside a sandbox.
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::{InlineFile, Runtime, Scratch};
@@ -113,7 +113,7 @@ fn what_a_script_lacks_is_named() {
             "#!/opt/none/python3",
             "program not found: /opt/none/python3",
         ),
-        ("windows", "#!/bin/sh\r", "end as on Windows"),
+        ("windows", "#!/bin/sh\r", "CR LF"),
     ] {
         let mut launch = node.task(name, Sandboxed, "");
         launch.files = vec![InlineFile {

@@ -1,4 +1,4 @@
-//! Who outlives whom: stops, killed daemons, killed supervisors, and what is left of runs that are over.
+//! Tests stopping runs, daemon and supervisor crashes, and cleanup.
 
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
@@ -95,7 +95,7 @@ pub fn a_lease_ends_a_run_that_is_not_renewed() {
     let ended = report.started.after(report.wall);
     assert!(ended < back, "it waited for nobody: {report:?}");
     let why = &report.detail;
-    assert!(why.contains("no answer of a leader"), "{why}");
+    assert!(why.contains("could not reach a leader"), "{why}");
     let live = node.rt().observe().unwrap();
     let lives = |name: &str| live.iter().any(|o| o.id == id(name) && o.exited.is_none());
     assert!(

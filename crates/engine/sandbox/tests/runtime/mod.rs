@@ -1,4 +1,4 @@
-//! The runtime on the real kernel: what runs, what it tells, what it leaves behind. As root, and as a normal user.
+//! Runtime tests against the real kernel, as root and as a non-root user.
 
 mod bounds;
 mod everyday;

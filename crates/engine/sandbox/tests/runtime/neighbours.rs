@@ -1,4 +1,4 @@
-//! A run that uses its processor limit up is held, Prism's own processes keep off, and programs are none the wiser.
+//! Tests CPU pinning of runs that saturate their limit.
 
 use std::time::{Duration, Instant};
 

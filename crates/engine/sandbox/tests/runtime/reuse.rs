@@ -1,4 +1,4 @@
-//! Short tasks of a job follow each other in one sandbox, and none can tell.
+//! Tests that sandbox reuse is invisible to tasks.
 
 use std::collections::BTreeSet;
 use std::fs;

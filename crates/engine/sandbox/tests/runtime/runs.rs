@@ -1,4 +1,4 @@
-//! What runs: its end, its streams, its files, what it finds inside.
+//! Tests exit statuses, streams, files and the sandbox environment.
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::{InlineFile, RunEvent, Runtime, RuntimeError, Scratch};
@@ -40,8 +40,8 @@ pub fn what_cannot_start_says_why() {
                 vec!["no-such-program"],
                 "program not found: no-such-program",
             ),
-            (vec!["/etc/passwd"], "may not be run"),
-            (vec![], "no name"),
+            (vec!["/etc/passwd"], "not executable"),
+            (vec![], "name is empty"),
         ]
         .into_iter()
         .enumerate()

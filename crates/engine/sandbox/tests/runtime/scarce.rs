@@ -1,4 +1,4 @@
-//! What a machine or an account has little of, and what a chroot has not: runs wait for it, or are told what helps.
+//! Tests that runs wait or report a fix when resources are scarce or Prism is in a chroot.
 
 use std::process::Command;
 
@@ -148,7 +148,7 @@ chroot . /tests probe /tmp/data; mount -t proc proc proc; chroot . /tests probe 
     let errors = String::from_utf8_lossy(&output.stderr);
     let (without, with) = said.split_once("end\n").expect(&errors);
     assert!(without.contains("mount -t proc proc /proc"), "{said}");
-    assert!(with.contains("this is a chroot"), "{said}{errors}");
+    assert!(with.contains("in a chroot: start Prism"), "{said}{errors}");
 }
 
 /// Says what works here.

@@ -1,4 +1,5 @@
-//! What the runtime's tests share: a main that can be supervisor or daemon, a runner, and a runtime in a directory of its own.
+//! Runtime test harness: an entry point that can act as supervisor or daemon, a test runner and
+//! temporary runtimes.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;

@@ -1,7 +1,6 @@
-//! Whether the files of a sandbox are as they were built, once what a task has added to its usual folders is removed.
-//!
-//! Every change to the root goes to the overlay's upper layer, a tmpfs of its own. It either changes one of the few entries that were there at
-//! first, which are compared, or takes an inode (a new file, a link, a copy from below, the mark of a removal), which are counted.
+//! Checks that a sandbox's files are unchanged after cleaning up a task. Every change to the tmpfs
+//! upper layer either alters an initial entry or uses an inode, so comparing those entries and
+//! counting inodes is enough.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};

@@ -1,5 +1,5 @@
-//! What a task can leave in the kernel for the next one in its sandbox: connections, objects of its IPC namespace, and what programs inherit from the first
-//! process, whose limits and priorities its own user may lower.
+//! Detects kernel state that could leak to the next task: connections, IPC objects, and changes to
+//! init's limits and priorities.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,6 @@
-//! The first process of a sandbox that runs short tasks of one job in turn, for as long as each leaves it as it was built.
-//!
-//! Building a sandbox and taking it apart costs a tenth of what Python takes to start. This process is locked in like its programs. Between two
-//! of them nothing else lives here, so what it finds then is true; at the least difference it ends, and the sandbox with it.
+//! Init process that runs a job's short tasks in sequence to avoid sandbox setup costs. It is
+//! confined like the tasks. Between tasks, when no other process exists, it checks the sandbox and
+//! exits if anything changed.
 
 mod files;
 mod kernel;
@@ -90,8 +89,8 @@ fn build(
     let written = upper.and_then(|upper| files::names_beneath(upper.as_fd()));
     // The supervisor gives each task its host name, which nobody in here may.
     let told = File::open("/proc/self/ns/uts").and_then(|ns| stdio::send_fd(socket, ns.as_fd()));
-    stdio::place(ctx.wake.fd(), WAKE.unsigned_abs()).step("place the wake-up descriptor")?;
-    stdio::close_on_exec(WAKE).step("mark a descriptor")?;
+    stdio::place(ctx.wake.fd(), WAKE.unsigned_abs()).step("duplicate the wake-up descriptor")?;
+    stdio::close_on_exec(WAKE).step("set close-on-exec")?;
     let kept = queues.iter().map(AsFd::as_fd).chain([socket]);
     close_all_but(kept)?;
     let null = open_null()?;
@@ -111,11 +110,11 @@ fn build(
 
 /// Starts a task's program, whose number it answers.
 fn start(ctx: &Context<'_>, launch: &Launch, streams: Stdio, null: BorrowedFd<'_>) -> Step<u32> {
-    let program = launch.program.as_ref().ok_or("a task without a program")?;
+    let program = launch.program.as_ref().ok_or("the task has no program")?;
     let (output, error) = streams
         .output
         .zip(streams.error)
-        .ok_or("its streams did not arrive")?;
+        .ok_or("the task's output streams were not received")?;
     creds::umask(0);
     program::enter(Some(program), &launch.files)?;
     creds::umask(super::umask_of(launch));
@@ -139,7 +138,7 @@ fn close_all_but<'a>(kept: impl Iterator<Item = BorrowedFd<'a>>) -> Step<()> {
     let numbers = kept.map(|fd| fd.as_raw_fd()).chain(0..=WAKE);
     let mut numbers: Vec<u32> = numbers.map(i32::unsigned_abs).collect();
     numbers.sort_unstable();
-    stdio::close_all_but(&numbers).step("close what was inherited")
+    stdio::close_all_but(&numbers).step("close inherited descriptors")
 }
 
 fn open_null() -> Step<File> {
@@ -150,5 +149,5 @@ fn open_null() -> Step<File> {
 fn place_streams(streams: [BorrowedFd<'_>; 3]) -> Step<()> {
     (0..)
         .zip(streams)
-        .try_for_each(|(number, fd)| stdio::place(fd, number).step("place a stream"))
+        .try_for_each(|(number, fd)| stdio::place(fd, number).step("redirect a standard stream"))
 }

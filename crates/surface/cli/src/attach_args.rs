@@ -1,4 +1,4 @@
-//! The flags for what any kind of work gets from outside.
+//! Flags shared by jobs and sandboxes: network, ports, secrets, GPUs and devices.
 
 use prism_types::{EgressRule, MilliGpu, Name, PublishedPort};
 use serde_json::{Value, json};
@@ -6,22 +6,22 @@ use serde_json::{Value, json};
 // Shared by `run`, `job submit` and `sandbox create`.
 #[derive(clap::Args, Debug)]
 pub struct AttachArgs {
-    /// What it may reach: internet, or names and ranges with :PORT [default: none]
+    /// Allow outbound connections to `internet`, or to host names and IP ranges with :PORT [default: none]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     network: Vec<String>,
-    /// Offer this TCP port at its node; may be repeated
+    /// Publish this TCP port on the node; may be repeated
     #[arg(long, value_name = "[OUTSIDE:]PORT")]
     publish: Vec<PublishedPort>,
-    /// Give it this secret as a variable; may be repeated
+    /// Expose this secret as an environment variable; may be repeated
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
-    /// GPUs, or a share of one such as 0.25
+    /// Number of GPUs, or a fraction of one such as 0.25
     #[arg(long, value_name = "N")]
     gpu: Option<MilliGpu>,
-    /// Give it this device of its node; may be repeated
+    /// Attach this device of the node; may be repeated
     #[arg(long, value_name = "NAME")]
     device: Vec<Name>,
-    /// Let it wait for a machine that can run it, where none of those there can
+    /// Wait for a suitable node instead of failing if no current node can run the work
     #[arg(long)]
     pub queue: bool,
 }

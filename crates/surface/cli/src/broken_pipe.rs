@@ -1,4 +1,4 @@
-//! Ends a command that follows once nobody reads it, as `tail -f | head` ends: by itself it would notice only at its next line.
+//! Stops a `--follow` command as soon as its output pipe closes, instead of at its next write.
 
 use std::io;
 

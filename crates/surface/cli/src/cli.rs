@@ -1,4 +1,4 @@
-//! The command line: its grammar and its help. Each verb's own arguments are beside the verb.
+//! The top-level command line and its help. Each subcommand defines its arguments in its own module.
 
 use std::ffi::OsString;
 
@@ -11,41 +11,41 @@ use crate::server::About;
 use crate::settings::Globals;
 use crate::verb;
 
-const ABOUT: &str = "Runs jobs, sweeps and sandboxes on machines you own";
+const ABOUT: &str = "Run jobs, parameter sweeps and sandboxes on your own machines";
 
 const LONG: &str = "\
-Runs jobs, sweeps and sandboxes on machines you own.
+Run jobs, parameter sweeps and sandboxes on your own machines.
 
-A job or sweep file needs no server: `prismctl run FILE` starts what it takes, shows how far it is, prints the \
-result and leaves nothing running. All other verbs talk to a server: that of the current context, or the one \
-that --api or --context names.";
+`prismctl run FILE` needs no server: it runs a job or sweep locally, shows progress, prints the result and \
+leaves nothing running. Most other commands use the server of the current context, or the one selected with \
+--api or --context.";
 
 const AFTER: &str = "\
 Examples:
-  prismctl example digits                    an example to begin with
-  prismctl run digits/sweep.yaml             a parameter sweep on this machine
-  prismctl job submit job.yaml --wait        a job on the cluster, waited for
-  prismctl sandbox create --name box         an isolated Linux to work in
+  prismctl example digits                    create an example project
+  prismctl run digits/sweep.yaml             run a parameter sweep
+  prismctl job submit job.yaml --wait        submit a job and wait for it
+  prismctl sandbox create --name box         create a sandbox
   prismctl sandbox exec box -- python3 -c 'print(6*7)'
-  prismctl doctor                            what this machine can do
+  prismctl doctor                            check this machine's setup
 
 Exit codes:
-  0    all went well
-  1    it failed
-  2    the command line or a file is wrong; nothing was done
+  0    success
+  1    failure
+  2    invalid command line or file; nothing was done
   3    some tasks completed and some did not
-  4    the server cannot be reached, or the token has ended during a wait
-  130  ended from the keyboard
-  `sandbox exec` ends with the status of its command.
+  4    the server is unreachable, or the token became invalid while waiting
+  130  interrupted (Ctrl-C)
+  `sandbox exec` exits with the status of its command.
 
 Files and environment:
-  $XDG_CONFIG_HOME/prism/contexts.toml   the clusters you know
-  $XDG_STATE_HOME/prism/run              what `prismctl run` keeps
+  $XDG_CONFIG_HOME/prism/contexts.toml   saved cluster connections
+  $XDG_STATE_HOME/prism/run              data of local runs
   PRISM_API PRISM_TOKEN PRISM_CONTEXT PRISM_NAMESPACE PRISM_TIMEOUT PRISM_OUTPUT
-  PRISM_PIN PRISM_CA   how the server at https://... is known: a pin, a file
-  PRISM_CLEAR_TEXT=1   lets a token go to http://... of another machine
-  A flag comes before the environment, that before the file, that before the
-  default. NO_COLOR turns colours off.";
+  PRISM_PIN PRISM_CA   verify an HTTPS server by key pin or CA file
+  PRISM_CLEAR_TEXT=1   allow sending a token to a remote host over HTTP
+  Flags override environment variables, which override the contexts file.
+  NO_COLOR disables colours.";
 
 /// The whole command line.
 #[derive(Parser, Debug)]
@@ -61,75 +61,75 @@ Files and environment:
     infer_long_args = false
 )]
 pub struct Cli {
-    /// Flags of every verb.
+    /// Flags accepted by every subcommand.
     #[command(flatten)]
     pub globals: Globals,
-    /// The verb.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// Verbs and nouns.
+/// The top-level subcommands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Run a job or sweep file and print its result; needs no server
+    /// Run a job, sweep, script or command and print its result; needs no server
     Run(verb::run::RunArgs),
-    /// Write an example into a directory of its name, or list the examples
+    /// Create an example project, or list the examples
     Example(verb::example::ExampleArgs),
-    /// Submit jobs, look at them, and get their results
+    /// Submit and manage jobs, and read their results
     #[command(subcommand)]
     Job(verb::job::JobCommand),
-    /// Submit parameter sweeps to a server and look at them
+    /// Submit and manage parameter sweeps
     #[command(subcommand)]
     Sweep(verb::sweep::SweepCommand),
-    /// Make isolated Linuxes, and run commands and copy files in them
+    /// Create sandboxes, run commands in them and copy files
     #[command(subcommand)]
     Sandbox(verb::sandbox::SandboxCommand),
-    /// Load images and see which there are
+    /// Pull, load, list and remove container images
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
-    /// Make and list the volumes that work asks for by name
+    /// Create, list and remove named volumes
     #[command(subcommand)]
     Volume(verb::volume::VolumeCommand),
-    /// Keep passwords and keys for work
+    /// Store passwords and keys for jobs and sandboxes
     Secret(verb::secret::SecretArgs),
-    /// Have a URL told when work ends or fails
+    /// Notify a URL when work finishes or fails
     #[command(subcommand)]
     Webhook(verb::webhook::WebhookCommand),
-    /// Look at the machines, and say which take new work
+    /// Inspect, cordon, drain and remove nodes
     #[command(subcommand)]
     Node(verb::node::NodeCommand),
-    /// Look at the servers that keep the cluster's state, and take one out
+    /// List and remove the servers that replicate the cluster's state
     #[command(subcommand)]
     Peer(verb::peer::PeerCommand),
-    /// Let machines join, and recover when most servers are lost
+    /// Create join tokens, or recover from a loss of quorum
     #[command(subcommand)]
     Server(verb::server::ServerCommand),
-    /// See who belongs to the cluster, and keep somebody out
+    /// Manage the certificate authority and block cluster members
     #[command(subcommand)]
     Ca(verb::ca::CaCommand),
-    /// The cluster in one look
+    /// Show a summary of the cluster
     Info(verb::info::InfoArgs),
-    /// Print what happened, and go on printing with --follow
+    /// Print or follow the event log
     Events(verb::events::EventsArgs),
-    /// Say why a thing is as it is, or what an error code means
+    /// Explain the state of a job, task, sandbox or node, or an error code
     Explain(verb::explain::ExplainArgs),
-    /// Say what this machine can do, what is missing, and what is lost without it
+    /// Check this machine's setup and report missing features
     Doctor(verb::doctor::DoctorArgs),
-    /// Make and revoke access tokens
+    /// Create, list and revoke access tokens
     #[command(subcommand)]
     Token(verb::token::TokenCommand),
-    /// Make namespaces, and say how much of the machines each may use
+    /// Manage namespaces, their quotas and retention
     #[command(subcommand)]
     Namespace(verb::namespace::NamespaceCommand),
-    /// Keep a copy of the cluster's state in a file, or check such a file
+    /// Back up the cluster's state to a file, or verify a backup
     Backup(verb::backup::BackupArgs),
     /// Restore a backup into a new, empty cluster
     Restore(verb::backup::RestoreArgs),
-    /// Say which clusters you know and which one is meant
+    /// Manage saved cluster connections and select the current one
     #[command(subcommand)]
     Context(verb::context::ContextCommand),
-    /// Print the completion script of a shell
+    /// Print a shell completion script
     Completion(verb::completion::CompletionArgs),
 }
 

@@ -1,5 +1,5 @@
-//! The contexts file: which clusters a person knows, and with which token. Read by every verb; written by `context` and
-//! by `prismd dev`. Only its owner may read it, and it is replaced whole or not at all.
+//! The contexts file: saved cluster addresses and credentials, written by `context` and `prismd`. Only its
+//! owner can read it, and it is replaced atomically.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -81,7 +81,8 @@ impl Trusted {
             (Some(cert), Some(key)) => Some((read(cert)?, read(key)?)),
             (None, None) => None,
             _ => {
-                let why = "a certificate goes with its key: --cert FILE --key FILE";
+                let why =
+                    "a certificate and its key must be given together: --cert FILE --key FILE";
                 return Err(ContextError(why.to_owned()));
             }
         };
@@ -126,7 +127,7 @@ impl std::error::Error for ContextError {}
 pub fn path() -> Result<PathBuf, ContextError> {
     dirs::config().map(|d| d.join("contexts.toml")).ok_or_else(|| {
         ContextError(
-            "cannot tell where the contexts file is: XDG_CONFIG_HOME is not set, and there is no home directory to write in"
+            "cannot locate the contexts file: XDG_CONFIG_HOME is not set and there is no writable home directory"
                 .to_owned(),
         )
     })
@@ -371,7 +372,7 @@ pub fn load(path: &Path) -> Result<Contexts, ContextError> {
         of_a_pod && rustix::fs::chmod(path, rustix::fs::Mode::from_raw_mode(0o600)).is_ok();
     if meta.mode() & 0o077 != 0 && !closed {
         return Err(fail(format!(
-            "it holds tokens and others may read it (mode {:03o}); run: chmod 600 {}",
+            "it contains tokens and other users can access it (mode {:03o}); run: chmod 600 {}",
             meta.mode() & 0o777,
             path.display()
         )));
@@ -404,7 +405,7 @@ pub fn change(
 ) -> Result<(), ContextError> {
     let io = |e: std::io::Error| {
         ContextError(format!(
-            "cannot write the contexts file {}: {e}; it is as it was",
+            "cannot write the contexts file {}: {e}; the file is unchanged",
             path.display()
         ))
     };

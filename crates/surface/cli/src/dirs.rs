@@ -1,5 +1,5 @@
-//! Where a person's files are, by the XDG base directory specification, and whose they are. `prismd` asks here as well, so that both
-//! programs look in the same places.
+//! Configuration and state directories (XDG base directories) and their ownership. Shared with `prismd`, so
+//! that both programs use the same paths.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -142,7 +142,7 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         PathBuf::from(OF_MACHINE)
     } else {
         state().ok_or(
-            "XDG_STATE_HOME is not set, and there is no home directory to write in: say where to keep data with --data-dir",
+            "XDG_STATE_HOME is not set and there is no writable home directory: choose a data directory with --data-dir",
         )?
     };
     // What a server keeps must not go with a reboot or a container.
@@ -151,7 +151,7 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
         true if is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
         true => {
             return Err(format!(
-                "{}, nor can {OF_MACHINE}: say where to keep data with --data-dir",
+                "{}, and neither is {OF_MACHINE}: choose a data directory with --data-dir",
                 why_temporary()
             ));
         }
@@ -169,10 +169,10 @@ pub fn why_temporary() -> String {
         .and_then(|state| state.ancestors().find(|dir| dir.exists()));
     match closed.filter(|dir| !is_writable(dir)) {
         Some(dir) => format!(
-            "{0} cannot be written to (as root: chown {own} {0})",
+            "{0} is not writable (as root: chown {own} {0})",
             dir.display()
         ),
-        None => "this account's home directory cannot be written to".to_owned(),
+        None => "this account's home directory is not writable".to_owned(),
     }
 }
 
@@ -240,7 +240,7 @@ pub fn of_another(dir: &Path) -> Option<String> {
         let uid = owner(nearest).filter(|uid| *uid != own && closed(nearest))?;
         let first = dir.ancestors().find(|dir| dir.parent() == Some(nearest))?;
         return Some(format!(
-            "{} belongs to uid {uid}, and this is uid {own}: as root, install -d -o {own} {}",
+            "{} belongs to uid {uid}, but you are uid {own}: as root, run install -d -o {own} {}",
             nearest.display(),
             first.display()
         ));
@@ -256,7 +256,7 @@ pub fn of_another(dir: &Path) -> Option<String> {
         ),
     };
     Some(format!(
-        "{} belongs to uid {uid}, and this is uid {own}: run as that account, or hand the data over as root: chown -R {own}:{} {}, by which files in sandboxes lose their owners",
+        "{} belongs to uid {uid}, but you are uid {own}: run as that user, or as root run chown -R {own}:{} {} (this also resets file ownership inside sandboxes)",
         path.display(),
         rustix::process::getegid().as_raw(),
         nearest.display()
@@ -269,7 +269,7 @@ pub fn dead_link(data: &Path) -> Option<String> {
     let mut missing = data.ancestors().filter(leads_nowhere);
     let (link, to) = missing.find_map(|dir| Some((dir, dir.read_link().ok()?)))?;
     Some(format!(
-        "{} is a link to {}, which is not there",
+        "{} is a link to {}, which does not exist",
         link.display(),
         to.display()
     ))

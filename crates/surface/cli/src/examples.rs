@@ -1,5 +1,4 @@
-//! The examples that one machine can run, as they lie in `examples/`: part of the program, so that whoever has only that can
-//! begin with one. Knows nothing of the disk; `example` writes them.
+//! The single-machine examples from `examples/`, embedded in the binary so that they need no checkout.
 
 /// One example.
 #[derive(Clone, Copy, Debug)]
@@ -29,14 +28,14 @@ macro_rules! files {
 pub const ALL: &[Example] = &[
     Example {
         name: "digits",
-        about: "a sweep that trains a small network on handwritten digits, 24 times",
+        about: "a sweep that trains 24 small neural networks on handwritten digits",
         run: "sweep.yaml",
         prepare: None,
         files: files!("digits": "README.md", "bayes.yaml", "digits.csv.gz", "sweep.yaml", "train.py"),
     },
     Example {
         name: "hello-job",
-        about: "the smallest job, one command eight times",
+        about: "a minimal job that runs one command eight times",
         run: "job.yaml",
         prepare: None,
         files: files!("hello-job": "README.md", "job.yaml"),
@@ -50,7 +49,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "runners",
-        about: "one problem, three programs that try it, and a summary",
+        about: "a sweep that compares three programs and summarises their results",
         run: "sweep.yaml",
         prepare: None,
         files: files!(
@@ -59,7 +58,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "turbine",
-        about: "a project with packages from PyPI, a data set and a model to keep",
+        about: "a project with PyPI packages, a data set and a saved model",
         run: "sweep.yaml",
         prepare: Some(
             "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && .venv/bin/python simulate.py",

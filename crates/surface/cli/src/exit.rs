@@ -1,4 +1,4 @@
-//! How a command ends: exit codes, and failures as people read them. Prints nothing itself; `main` does.
+//! Exit codes and error formatting. Printing is left to `main`.
 
 use std::fmt;
 use std::io;

@@ -1,4 +1,5 @@
-//! What a job expects of `xargs`, Slurm, HyperQueue or W&B and does not get here. It would complete with a wrong result, so this is said first.
+//! Warns before submission about conventions of `xargs`, Slurm, HyperQueue or W&B that Prism does not follow,
+//! because such a job could complete with a wrong result.
 
 mod bash;
 mod commands;
@@ -11,24 +12,30 @@ use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work,
 
 /// Their variables, and what stands for each.
 const VARIABLES: &[(&str, &str)] = &[
-    ("SLURM_ARRAY_TASK_ID", "PRISM_TASK_INDEX counts from 0"),
-    ("SLURM_ARRAY_TASK_COUNT", "PRISM_TASK_COUNT is"),
-    ("SLURM_ARRAY_JOB_ID", "PRISM_JOB_ID is"),
-    ("SLURM_JOB_ID", "PRISM_JOB_ID is"),
-    ("SLURM_CPUS_PER_TASK", "OMP_NUM_THREADS is"),
+    (
+        "SLURM_ARRAY_TASK_ID",
+        "use PRISM_TASK_INDEX, which counts from 0",
+    ),
+    ("SLURM_ARRAY_TASK_COUNT", "use PRISM_TASK_COUNT"),
+    ("SLURM_ARRAY_JOB_ID", "use PRISM_JOB_ID"),
+    ("SLURM_JOB_ID", "use PRISM_JOB_ID"),
+    ("SLURM_CPUS_PER_TASK", "use OMP_NUM_THREADS"),
     (
         "SLURM_SUBMIT_DIR",
-        "a task begins beside the files that were sent",
+        "tasks start in the directory that holds the uploaded files",
     ),
-    ("PBS_ARRAY_INDEX", "PRISM_TASK_INDEX counts from 0"),
-    ("SGE_TASK_ID", "PRISM_TASK_INDEX counts from 0"),
-    ("HQ_TASK_ID", "PRISM_TASK_INDEX is"),
-    ("HQ_CPUS", "OMP_NUM_THREADS says how many there are"),
+    (
+        "PBS_ARRAY_INDEX",
+        "use PRISM_TASK_INDEX, which counts from 0",
+    ),
+    ("SGE_TASK_ID", "use PRISM_TASK_INDEX, which counts from 0"),
+    ("HQ_TASK_ID", "use PRISM_TASK_INDEX"),
+    ("HQ_CPUS", "use OMP_NUM_THREADS for the number of CPUs"),
     (
         "HQ_SUBMIT_DIR",
-        "a task begins beside the files that were sent",
+        "tasks start in the directory that holds the uploaded files",
     ),
-    ("HQ_ENTRY", "PRISM_MAP_ITEM is"),
+    ("HQ_ENTRY", "use PRISM_MAP_ITEM"),
 ];
 
 /// A line for each.
@@ -38,7 +45,7 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     all.extend(of_windows(submission));
     if texts(spec).any(|text| text.contains("\r\n")) {
         all.push(
-            "its command has line ends of Windows (CR LF), which a shell takes for a part of words"
+            "the command has Windows line endings (CR LF), which the shell treats as part of the arguments"
                 .to_owned(),
         );
     }
@@ -73,7 +80,7 @@ fn of_volumes(spec: &JobSpec) -> Vec<String> {
         let above = format!("../{name}");
         let is_named = texts(spec).any(|text| text.contains(&above) && !text.contains("cd "));
         is_named.then(|| {
-            format!("{above} is not the volume, and what is written there is lost: tasks see that as {name}")
+            format!("{above} is outside the volume, so files written there are lost: tasks see the volume as {name}")
         })
     };
     spec.volumes.iter().filter_map(doubt).collect()
@@ -87,7 +94,7 @@ fn of_first_line(spec: &JobSpec) -> Option<String> {
         (words[0] == "sh" && words[1] == "-c" && !first.contains("sh")).then_some(first)
     })?;
     Some(format!(
-        "a `command` is read by a shell, not by {line}: put it into a file, and name that as `script`"
+        "`command` is run by a shell, not by {line}: move the code to a file and set `script`"
     ))
 }
 
@@ -103,7 +110,7 @@ fn of_own_python(submission: &Submission) -> Option<String> {
     let is_of_system = ["/usr/", "/bin/"]
         .iter()
         .any(|dir| program.starts_with(dir));
-    (!is_of_system).then(|| format!("{script} is run by python3, not by the {program} of its first line: for that, name both in a `command`"))
+    (!is_of_system).then(|| format!("{script} is run by python3, not by {program} from its #! line: to use that interpreter, put it and the script in `command`"))
 }
 
 /// A line for the shell without what stands in quotes.
@@ -139,12 +146,12 @@ fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
     let of_shell = own.find(|name| expands(line, name) && !is_set(name));
     if let Some(name) = of_shell {
         return Some(format!(
-            "${name} and ${{{name}}} are the shell's, and empty: write {{{name}}}, or begin with {name}={{{name}}};"
+            "${name} and ${{{name}}} are unset shell variables: write {{{name}}}, or start the command with {name}={{{name}}};"
         ));
     }
     if line.contains("{index:") && !line.contains("${index:") {
         return Some(
-            "{index:…} stays as it is: write the number in the shell, as in $(printf %03d {index})"
+            "{index:…} is not substituted: format the number in the shell, as in $(printf %03d {index})"
                 .to_owned(),
         );
     }
@@ -161,11 +168,11 @@ fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
     let word = of_parallel.into_iter().find(stays).filter(|_| !is_own)?;
     if matches!(word, "{#}" | "{%}") {
         return Some(format!(
-            "{word} stays as it is: a task's number is {{index}}, from 0"
+            "{word} is not substituted: use {{index}} for the task number, which counts from 0"
         ));
     }
     Some(format!(
-        "{word} stays as it is: cut an item in the shell, as in f={{item}}; echo \"${{f%.*}}\""
+        "{word} is not substituted: trim the item in the shell, as in f={{item}}; echo \"${{f%.*}}\""
     ))
 }
 
@@ -176,7 +183,7 @@ fn of_windows(submission: &Submission) -> Option<String> {
         content.is_some_and(|content| is_of_windows(&file.path, content))
     })?;
     Some(format!(
-        "{0} was written on Windows, and a shell or its #! line takes the line ends (CR LF) or its first bytes for a part of words: dos2unix {0}",
+        "{0} has Windows line endings (CR LF) or a byte order mark, which break shell scripts and #! lines: run dos2unix {0}",
         file.path
     ))
 }
@@ -192,7 +199,7 @@ fn of_earlier(spec: &JobSpec) -> Vec<String> {
             .split_once('}')?
             .0;
         Some(format!(
-            "{open}{other}}} stays as it is: of a sweep only {open}best.NAME}} is put in"
+            "{open}{other}}} is not substituted: a sweep provides only {open}best.NAME}}"
         ))
     };
     spec.after.iter().filter_map(doubt).collect()
@@ -203,11 +210,11 @@ fn of_list(command: &[String], has_list: bool, reads_variable: bool) -> Option<S
     let line = command.join(" ");
     let has_word = |word| unquoted(&line).split_whitespace().any(|w| w == word);
     let doubt = if (has_word(":::") || has_word("::::")) && !line.contains("parallel") {
-        "::: and what follows are arguments of the command; for a task each: printf '%s\\n' a b c | prismctl run --map - -- COMMAND {item}"
+        "::: and the values after it are passed to the command as arguments; to run one task per value: printf '%s\\n' a b c | prismctl run --map - -- COMMAND {item}"
     } else if has_list && !line.contains("{item}") && !reads_variable {
-        "the command does not use the lines of the list, and they are not added to it: write {item} where one belongs"
+        "the command does not use the input lines, and they are not appended automatically: add {item} to the command"
     } else if !has_list && has_word("{item}") {
-        "{item} stays as it is, as there is no list: give one with --map FILE"
+        "{item} is not substituted because there is no input list: add --map FILE"
     } else {
         return None;
     };
@@ -232,14 +239,13 @@ fn of_home(spec: &JobSpec, line: &str) -> Option<String> {
         .find(|name| !is_given(name))?;
     let way = match spec.isolation {
         IsolationSpec::Sandbox if spec.image != prism_spec::ImageRef::Host => {
-            format!("--volume ~/{name}; for the image's: --env HOME=/root")
+            format!("--volume ~/{name}; to use the image's home: --env HOME=/root")
         }
         IsolationSpec::Sandbox => format!("--volume ~/{name}"),
         IsolationSpec::None => "--env HOME".to_owned(),
     };
-    (!spec.env.contains_key("HOME") && !line.contains("HOME=")).then(|| {
-        format!("~/{name} is in the task's own home, which goes with it; for yours: {way}")
-    })
+    (!spec.env.contains_key("HOME") && !line.contains("HOME="))
+        .then(|| format!("~/{name} is in the task's temporary home directory; to use yours: {way}"))
 }
 
 fn of_work(submission: &Submission) -> Vec<String> {
@@ -267,7 +273,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
         uses(name) && !uses(&format!("{name}=")) && !spec.env.contains_key(*name)
     });
     let mut doubts: Vec<String> = unset
-        .map(|(name, ours)| format!("{name} is not set here; {ours}"))
+        .map(|(name, ours)| format!("{name} is not set by Prism; {ours}"))
         .collect();
     // A plain process without a server has them of its caller.
     let is_sandboxed = spec.isolation == IsolationSpec::Sandbox;
@@ -277,7 +283,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
             .any(|text| expands(text, name));
         if is_used && !uses(&format!("{name}=")) && !spec.env.contains_key(name) {
             doubts.push(format!(
-                "${name} is empty in a sandbox; --env {name} gives it yours"
+                "${name} is empty in a sandbox; pass your value with --env {name}"
             ));
         }
     }
@@ -287,7 +293,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
         && text.starts_with('#')
         && !text.trim_end().contains('\n')
     {
-        doubts.push("the command is one comment, and runs nothing: in YAML `|` keeps lines apart, `>` joins them".to_owned());
+        doubts.push("the whole command is a comment and runs nothing: in YAML, use `|` to keep line breaks, because `>` joins lines".to_owned());
     }
     let has_list = matches!(spec.work, Work::Map { .. });
     doubts.extend(of_list(command, has_list, uses("PRISM_MAP_ITEM")));
@@ -310,7 +316,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
         "${PRISM_TASK_INDEX}",
     ] {
         if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word)) {
-            doubts.push(format!("{word} in the variable {name} stays as it is; tasks have PRISM_TASK_INDEX, and of a list PRISM_MAP_ITEM"));
+            doubts.push(format!("{word} is not substituted in the variable {name}; read PRISM_TASK_INDEX, or PRISM_MAP_ITEM in a map job"));
         }
     }
     doubts

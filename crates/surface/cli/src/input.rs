@@ -1,6 +1,5 @@
-//! Whether standard input is meant for the task that is about to run, and reading it. A loop around a command, such as
-//! `while read x; do prismctl …; done <list`, has the same input and must not lose any of it: what could be that is never read
-//! unless it is asked for.
+//! Decides whether to forward standard input to tasks, and reads it. Input that may belong to an enclosing
+//! `while read` loop is never consumed without `--stdin`.
 
 mod large;
 
@@ -54,13 +53,15 @@ pub fn give(
     let mut reader: Box<dyn Read> = match &found {
         Input::Nothing => return Ok(job),
         Input::Doubtful => {
-            out.note("standard input is not sent to the task, as it may be for somebody else: --stdin sends it, </dev/null says that there is none");
+            out.note("standard input is not sent to the task because another process may be reading it: use --stdin to send it, or </dev/null for no input");
             return Ok(job);
         }
         Input::Whole(file) => Box::new(From(file, 0)),
         Input::Pipe => {
             if !is_ready(QUIET) {
-                out.note("waiting for standard input, which goes to the task; </dev/null says that there is none");
+                out.note(
+                    "waiting for standard input to send to the task; use </dev/null for no input",
+                );
             }
             Box::new(crate::stdio::stdin())
         }
@@ -99,14 +100,14 @@ pub fn note_unused(out: &Out) {
         Input::Nothing | Input::Doubtful => false,
     };
     if is_meant {
-        out.note("a job file does not take standard input: name the data in its `files`, and read it in its `command`");
+        out.note("jobs defined in a file do not read standard input: list the data in `files` and read it in `command`");
     }
 }
 
 /// A refusal of standard input.
 fn refused(why: &str) -> Failure {
     Failure::file(format!("standard input {why}"))
-        .next("`run --local` takes what its disk holds; or show the data to the task with --volume FILE:NAME; </dev/null runs it without input")
+        .next("for large input, use `run --local` or mount the data with --volume FILE:NAME; for no input, use </dev/null")
 }
 
 fn look() -> Input {

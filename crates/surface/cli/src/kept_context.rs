@@ -1,4 +1,4 @@
-//! What a person has put into the context of a server, which that keeps when it starts again.
+//! Preserves the user's changes to a server's context when that server restarts.
 
 use std::time::Duration;
 

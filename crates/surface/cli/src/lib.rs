@@ -1,7 +1,5 @@
-//! `prismctl`: its nouns one file each, and output as table, JSON and YAML.
-//!
-//! Talks to a cluster only through `prism-client`; decides nothing. `src/bin/prismctl.rs` calls [`main`]; `prismd` calls
-//! [`context::save`] and [`dirs`].
+//! The `prismctl` command line: subcommands and output formatting. Talks to clusters only through
+//! `prism-client`. `src/bin/prismctl.rs` calls [`main`]; `prismd` uses [`context::save`] and [`dirs`].
 
 #![forbid(unsafe_code)]
 
@@ -160,7 +158,7 @@ fn is_for_runs_here(globals: &Globals, out: &Out) -> Result<bool, Failure> {
         .as_ref()
         .is_none_or(verb::run::is_gone);
     if is_so {
-        out.note("no server is known or reached; this is about runs on this machine without one");
+        out.note("no server is configured or reachable; this command applies to local runs");
     }
     Ok(is_so)
 }
@@ -207,7 +205,7 @@ fn without_server(command: Command, out: &Out) -> Done {
     })
 }
 
-const RUN_AGAIN: &str = "it ran here without a server: the same `prismctl run` runs again what failed, with --local if a server is there by now";
+const RUN_AGAIN: &str = "this was a local run: repeat the same `prismctl run` command to retry failed tasks, adding --local if a server is now configured";
 
 fn is_retry_of_run(command: &Command) -> bool {
     matches!(command, Command::Job(JobCommand::Retry(_)))
@@ -300,7 +298,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
     if target.may_be_gone() && is_told_here() && !context::answers_here(&target.api) {
         if ran_here.is_some() && !matches!(command, Command::Job(JobCommand::Retry(_))) {
             out.note(&format!(
-                "the server at {} is gone: this is the run that was made here without it",
+                "the server at {} is not running; using the local run instead",
                 target.api
             ));
         }

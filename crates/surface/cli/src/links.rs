@@ -1,5 +1,5 @@
-//! Links in volumes that lead somewhere by hand and nowhere in a sandbox. A program that lists a folder passes over them, and completes
-//! without that data.
+//! Warns about symlinks in volumes that resolve on the host but dangle in a sandbox. Programs often skip such
+//! links and complete without the data.
 
 use std::collections::VecDeque;
 use std::fs::DirEntry;
@@ -34,7 +34,7 @@ pub fn doubt(spec: &JobSpec) -> Option<String> {
         _ => (&*real, &*meant),
     };
     Some(format!(
-        "{} is a link to {}, which tasks do not see: add to `volumes`, or add --volume {}",
+        "{} is a link to {}, which tasks cannot access: add the target to `volumes`, or use --volume {}",
         link.display(),
         target.display(),
         quoted(&format!("{}:{}:ro", from.display(), at.display()))

@@ -1,4 +1,4 @@
-//! What every `ls` has: how many, which, and watching.
+//! Paging, label filters and `--watch`, shared by all `ls` subcommands.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -13,24 +13,24 @@ use prism_client::Ask;
 const EVERY: Duration = Duration::from_secs(2);
 const LONGEST: Duration = Duration::from_secs(30);
 
-/// Flags of every list that is shown in pages.
+/// Flags of paged lists.
 #[derive(Args, Clone, Debug)]
 pub struct ListArgs {
-    /// Show at most so many
+    /// Maximum number of items to show
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub limit: u32,
-    /// Only those with this label; may be repeated
+    /// Filter by label; may be repeated
     #[arg(short = 'l', long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<String>,
     #[command(flatten)]
-    /// Watching.
+    /// The `--watch` flag.
     pub watch: WatchArgs,
 }
 
-/// The flag of everything that can be watched.
+/// The `--watch` flag.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct WatchArgs {
-    /// Show it again and again until interrupted
+    /// Refresh the output until interrupted
     #[arg(short, long)]
     pub watch: bool,
 }
@@ -73,7 +73,7 @@ async fn each_page(
             .query("limit", left.min(prism_api::LIMIT_MAX as usize));
         let mut answer = server.ask(page.maybe("cursor", cursor.as_ref())).await?;
         let Some(Value::Array(items)) = answer.get_mut("items").map(Value::take) else {
-            let why = "the server answered a list without items";
+            let why = "the server's list response has no `items` field";
             return Err(Failure::failed(prism_types::Fault::NotPrism, why));
         };
         left = left.saturating_sub(items.len());
@@ -129,7 +129,7 @@ pub async fn show(
             _ => out.shown(&json!({"items": all, "next": next}), Table::fields),
         };
         if !watch.watch && next.is_some() {
-            out.note("there are more: ask for them with --limit");
+            out.note("there are more items: raise --limit to see them");
         }
         Ok(text)
     })

@@ -1,4 +1,4 @@
-//! What runs without a server share: images, contents and kept volumes in one cache, and secrets.
+//! State shared by local runs: secrets, and one cache of images, uploads and persistent volumes.
 
 use std::io;
 use std::path::PathBuf;
@@ -57,7 +57,7 @@ pub async fn with_node(out: &Out, work: impl AsyncFnOnce(&Server) -> Done) -> Do
     let cache = cache_dir().ok_or_else(|| crate::settings::no_server(None))?;
     let data = cache.join(format!("node-{}", std::process::id()));
     dirs::make_private(&data)
-        .map_err(|e| Failure::file(format!("cannot make {}: {e}", data.display())))?;
+        .map_err(|e| Failure::file(format!("cannot create {}: {e}", data.display())))?;
     let node = crate::verb::run::embedded::start(
         (data.clone(), 0),
         prism_node::capacity(&cache),
@@ -96,7 +96,7 @@ impl Secrets {
         std::fs::read(&path)?
             .try_into()
             .map(SealingKey)
-            .map_err(|_| io::Error::other(format!("{} is no key", path.display())))
+            .map_err(|_| io::Error::other(format!("{} is not a valid key", path.display())))
     }
 
     pub fn set(&self, name: &str, value: &[u8]) -> io::Result<()> {
@@ -131,7 +131,7 @@ impl Secrets {
                 all.key().ok()?.open("", name, &sealed)
             });
             let value = value.ok_or_else(|| {
-                Failure::invalid(format!("secrets: runs without a server have no {name}"))
+                Failure::invalid(format!("secrets: {name} is not set for local runs"))
                     .next(format!("prismctl secret set {name} --local"))
             })?;
             server

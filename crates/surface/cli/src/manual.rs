@@ -1,4 +1,4 @@
-//! Manual pages, made from the command lines themselves. `prismd manual` writes them when packages are made.
+//! Generates man pages from the command-line definitions. Packaging runs this through `prismd manual`.
 
 use std::io;
 use std::path::Path;

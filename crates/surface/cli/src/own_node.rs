@@ -1,4 +1,4 @@
-//! What to tell somebody who reaches no server, by the node that this machine has and how Prism is installed.
+//! Advice for when no server is reachable, based on this machine's node and how Prism is installed.
 
 /// How to use the node that this container or account has already, if its context is elsewhere, or it is a worker or another account's server.
 pub fn node_of_machine() -> Option<String> {
@@ -7,7 +7,7 @@ pub fn node_of_machine() -> Option<String> {
         crate::dirs::usual_config().filter(|dir| dir.join("contexts.toml").exists())
     {
         return Some(format!(
-            "{} has contexts, where a service writes that lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
+            "the service writes its contexts to {} because it lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
             usual.display()
         ));
     }
@@ -22,13 +22,13 @@ pub fn node_of_machine() -> Option<String> {
     if std::fs::File::open(own.join("token")).is_ok() && !prism_node::is_running(&own) {
         let start = how_to_start("prismd --bootstrap", true);
         return Some(format!(
-            "the server of {} is stopped: start it, such as with `{start}`",
+            "the server with data in {} is stopped: start it, for example with `{start}`",
             own.display()
         ));
     }
     let owner = std::fs::metadata(own).ok()?.uid();
     (owner != rustix::process::geteuid().as_raw())
-        .then(|| format!("the server here is that of uid {owner}: run the command as that account"))
+        .then(|| format!("the local server belongs to uid {owner}: run the command as that user"))
 }
 
 /// Where this account's server has its data.
@@ -53,7 +53,7 @@ pub fn unknown_server() -> Option<String> {
             false => "",
         };
         return Some(format!(
-            "a server runs from {}{other}; make it known with `{}`",
+            "a server is running from {}{other}; add a context for it with `{}`",
             own.display(),
             command.trim_end()
         ));
@@ -63,7 +63,7 @@ pub fn unknown_server() -> Option<String> {
         && !own.join(crate::context::ADD_CONTEXT).exists();
     is_starting.then(|| {
         format!(
-            "a node runs from {} and serves no API yet: its log says whom it waits for",
+            "a node is running from {} but its API is not ready: check its log to see what it is waiting for",
             own.display()
         )
     })
@@ -104,7 +104,7 @@ pub fn service_at(address: &str) -> Option<&'static str> {
 pub fn how_to_share_machine() -> Option<&'static str> {
     let is_account = has_service() && !rustix::process::geteuid().is_root();
     (is_account && crate::context::answers_here("127.0.0.1:8008")).then_some(
-        "use this machine's with a token: `sudo prismctl token create NAME`, then `prismctl context add machine --api http://127.0.0.1:8008 --token-file FILE`",
+        "connect to this machine's server with a token: `sudo prismctl token create NAME`, then `prismctl context add machine --api http://127.0.0.1:8008 --token-file FILE`",
     )
 }
 
@@ -113,16 +113,16 @@ pub fn how_to_share_machine() -> Option<&'static str> {
 pub fn how_to_start_again(address: &str) -> String {
     let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_node::is_running(&own);
     if crate::context::on_loopback(address).is_some() && server_data().is_some_and(is_worker_now) {
-        return "this machine is a worker: run the command on its server, or name that with --api or --context".to_owned();
+        return "this machine is a worker: run the command on its server, or select a server with --api or --context".to_owned();
     }
     let has_own = server_data().is_some_and(|data| data.exists());
     let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
     let why = match start.contains("systemctl") {
-        true => "; if it does not start, `prismctl doctor` says why",
+        true => "; if it does not start, run `prismctl doctor`",
         false => "",
     };
     format!(
-        "start it again as it was started, such as `{start}`, or name another with --api or --context{why}"
+        "restart the server, for example with `{start}`, or select another with --api or --context{why}"
     )
 }
 

@@ -1,4 +1,4 @@
-//! The pages of docs/errors: what each stable code means and what to do about it. Printed by `explain`.
+//! The error pages from `docs/errors`, embedded for `explain`.
 
 use prism_types::{codes, nearest};
 

@@ -1,5 +1,5 @@
-//! A script that is handed over where a job file is expected, as `sbatch` takes one: it becomes the job that runs it. Also which files
-//! of this machine a command names that are not sent along with it.
+//! Turns a script into a job, as `sbatch` does, and warns about local files that a command mentions but does
+//! not upload.
 
 use std::fs::File;
 use std::io::Read;
@@ -93,18 +93,16 @@ impl Script {
     ) -> Result<Submission, Failure> {
         if let Some(directives) = self.directives {
             out.note(&format!(
-                "{}: its {directives} lines are not read; flags such as --array, --cpu, --memory and --time-limit say the same",
+                "{}: {directives} lines are ignored; use flags such as --array, --cpu, --memory and --time-limit instead",
                 self.path
             ));
         }
         if self.base != Path::new(".") && more.contains_key("files") {
             let text = format!(
-                "{} lies elsewhere, so that no files of this folder can be sent with it",
+                "{} is outside the current directory, so files from here cannot be uploaded with it",
                 self.path
             );
-            return Err(
-                Failure::usage(text).next("go to a folder above both, and submit from there")
-            );
+            return Err(Failure::usage(text).next("submit from a directory that contains both"));
         }
         let mut job = Map::new();
         job.insert("job".into(), json!(name_of(&self.path)));
@@ -183,7 +181,7 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
         && beneath_here(Path::new(item)).is_some_and(|path| is_unsent(&path))
     {
         out.note(&format!(
-            "items such as {} are files here that tasks do not see: --volume shows them a folder",
+            "items such as {} are local files that tasks cannot access: mount their directory with --volume",
             quoted(item)
         ));
     }
@@ -194,7 +192,7 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
         };
         let flags: Vec<String> = unsent.iter().map(flag).collect();
         out.note(&format!(
-            "not sent along, though the command names it: {}; to send it: {}",
+            "the command mentions files that are not uploaded: {}; to include them, add {}",
             unsent.join(", "),
             flags.join(" ")
         ));

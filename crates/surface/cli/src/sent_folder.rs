@@ -1,4 +1,4 @@
-//! A folder that is sent along with a job: which of its files go, and what stays here.
+//! Selects which files of a directory are uploaded with a job.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -67,7 +67,7 @@ impl SentFolder {
                 if found.files.len() > limits::TREE_FILES_MAX {
                     let most = limits::TREE_FILES_MAX;
                     return Err(format!(
-                        "it has more than {most} files: name those that the job needs, show the folder with `volumes`, or put it into an image"
+                        "it has more than {most} files: list only those the job needs, mount the directory with `volumes`, or put it in an image"
                     ));
                 }
             }
@@ -77,7 +77,7 @@ impl SentFolder {
         }
         match found.files.is_empty() {
             true => Err(format!(
-                "it has no files; to let tasks write there, show it to them: --volume {} (`volumes` in a job file)",
+                "it has no files; to let tasks write there, mount it with --volume {} (`volumes` in a job file)",
                 quoted(&in_place(folder))
             )),
             false => Ok(found),
@@ -90,12 +90,12 @@ impl SentFolder {
             paths.retain(|path| !spec.brings(path));
         }
         if !self.left_out.is_empty() {
-            self.note(&self.left_out, "name them in files to send them too");
+            self.note(&self.left_out, "list them in `files` to upload them");
         }
         if let Some(first) = self.empty.first() {
             let volume = quoted(&in_place(first));
             let why = format!(
-                "empty folders stay here: let the task make them, or keep what it writes there with --volume {volume}"
+                "empty directories are skipped: create them in the task, or keep the files written there with --volume {volume}"
             );
             self.note(&self.empty, &why);
         }
@@ -111,7 +111,7 @@ impl SentFolder {
         // Whoever reads nothing there has lost nothing by it.
         let _ = writeln!(
             crate::stdio::stderr(),
-            "not sent with {folder}: {named}{more}; {why}"
+            "not uploaded with {folder}: {named}{more}; {why}"
         );
     }
 }

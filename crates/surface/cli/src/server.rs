@@ -1,4 +1,4 @@
-//! The server that a command talks to: the client, what it is asked with by default, and its errors as failures.
+//! The connection to a server: request defaults, and conversion of client errors into CLI errors with advice.
 
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -47,7 +47,7 @@ impl Server {
             let failure = job
                 .and_then(|job| job.message)
                 .map_or(String::new(), |said| format!("; {said}"));
-            why = Some(format!("its run was interrupted{failure}"));
+            why = Some(format!("the run was interrupted{failure}"));
         }
         if let Some(why) =
             why.filter(|_| answer["status"] == "QUEUED" || answer["status"] == "RUNNING")
@@ -66,8 +66,12 @@ impl Server {
     pub fn new(target: &Target, patience: Duration, out: &Out) -> Result<Self, Failure> {
         let mut security = target.trusted.read().map_err(|e| {
             let named = std::env::var_os("PRISM_CA").map(std::path::PathBuf::from);
-            let next = match named.is_some_and(|ca| !ca.as_os_str().is_empty() && std::fs::read(ca).is_err()) {
-                true => "let PRISM_CA name a file with the root's certificate, or set PRISM_PIN in its place",
+            let next = match named
+                .is_some_and(|ca| !ca.as_os_str().is_empty() && std::fs::read(ca).is_err())
+            {
+                true => {
+                    "set PRISM_CA to a file with the root certificate, or set PRISM_PIN instead"
+                }
                 false => "prismctl context ls",
             };
             Failure::new(Exit::Usage, Fault::Contexts, e.to_string()).next(next)
@@ -116,9 +120,9 @@ impl Server {
                     use std::io::Write;
                     let why = match error {
                         ClientError::Api { body, .. } => {
-                            format!("{address} says: {}", body.message)
+                            format!("{address} reports: {}", body.message)
                         }
-                        _ => format!("{address} is away, or has no leader"),
+                        _ => format!("{address} is unreachable or has no leader"),
                     };
                     let why = crate::output::text::escape(&why);
                     let _nobody_reads =
@@ -159,7 +163,7 @@ impl Server {
     /// What the server says, or that it cannot be reached.
     pub async fn ask(&self, mut ask: Ask) -> Result<Value, Failure> {
         if ask.has_empty_name() {
-            let why = "the name or id is empty, as a variable is that nothing was printed into";
+            let why = "the name or ID is empty; check for an unset shell variable";
             return Err(Failure::failed(Fault::Usage, why));
         }
         let op = ask.op();
@@ -208,8 +212,7 @@ impl Server {
             && self.target.may_be_gone()
         {
             return failure.next(
-                "it was the throw-away node of the context dev: start it again with `prismd dev`, \
-                 or choose another with `prismctl context use NAME`",
+                "the temporary node of context dev has stopped: restart it with `prismd dev`, or switch with `prismctl context use NAME`",
             );
         }
         let Some(reason) = failure.reason() else {
@@ -236,27 +239,27 @@ impl Server {
                 None => list(),
             },
             Reason::Unauthenticated if std::env::var("PRISM_TOKEN").is_ok_and(|t| self.target.token.as_deref() == Some(t.trim())) => {
-                "this is the token of PRISM_TOKEN, which counts above that of a context: unset it, or have an administrator make one with `prismctl token create NAME`".to_owned()
+                "the token came from PRISM_TOKEN, which overrides the context: unset it, or ask an administrator to run `prismctl token create NAME`".to_owned()
             }
             Reason::Unauthenticated if self.target.token.is_none() && self.target.trusted.cert.is_some() => {
-                "an administrator makes another with `prismctl ca issue NAME`; put its .pem and .key where the context names them".to_owned()
+                "ask an administrator to run `prismctl ca issue NAME`, then replace the context's .pem and .key files".to_owned()
             }
             Reason::Unauthenticated if self.target.may_be_gone() => {
-                "start the node of the context dev again with `prismd dev`: it makes a new token".to_owned()
+                "restart `prismd dev` to get a new token for context dev".to_owned()
             }
             Reason::Unauthenticated => {
-                "give a token in PRISM_TOKEN; an administrator makes one with `prismctl token create NAME`; the context that a server wrote on its own machine gets a new one when that is restarted".to_owned()
+                "set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`); if a local server wrote this context, restart that server to renew the token".to_owned()
             }
             Reason::Forbidden if about.noun == "token" => return None,
             Reason::Forbidden => {
-                "have an administrator make a token that may: prismctl token create NAME --role ROLE".to_owned()
+                "ask an administrator for a token with this permission: prismctl token create NAME --role ROLE".to_owned()
             }
             Reason::NoPlacement | Reason::Pressure | Reason::Lost => "prismctl node top".to_owned(),
-            Reason::Overloaded => "repeat it in a moment; see what takes the room: prismctl info".to_owned(),
-            Reason::NotLeader => "repeat it; see whether the server is well: prismctl info".to_owned(),
-            Reason::Timeout => "repeat it".to_owned(),
+            Reason::Overloaded => "try again shortly; check resource usage with: prismctl info".to_owned(),
+            Reason::NotLeader => "try again; check the server's health with: prismctl info".to_owned(),
+            Reason::Timeout => "try again".to_owned(),
             Reason::Unsupported => "prismctl doctor".to_owned(),
-            Reason::Internal => "see the server's log at that request; prismctl doctor".to_owned(),
+            Reason::Internal => "search the server's log for the request ID, or run prismctl doctor".to_owned(),
             _ => return None,
         })
     }
@@ -286,8 +289,8 @@ impl From<ClientError> for Failure {
                 let failure = Self::new(exit, Fault::NotPrism, body.message.clone())
                     .because(body.reason, &*body.request_id);
                 match body.outcome {
-                    Outcome::Unknown => failure.state("whether it was carried out is not known"),
-                    Outcome::Applied => failure.state("it was carried out"),
+                    Outcome::Unknown => failure.state("it is not known whether the request was applied"),
+                    Outcome::Applied => failure.state("the request was applied"),
                     Outcome::NotApplied => failure,
                 }
             }
@@ -302,46 +305,46 @@ impl From<ClientError> for Failure {
                     Exit::Unreachable,
                     Fault::AnswerLost,
                     format!(
-                        "the connection to {address} was lost before the answer came ({why}); whether it was carried out is not known"
+                        "the connection to {address} was lost before the response arrived ({why}); it is not known whether the request was applied"
                     ),
                 );
                 match key {
                     Some(key) => failure.next(format!(
-                        "look first: prismctl events; a `job submit` may be repeated with --key {key}: it cannot run twice"
+                        "check with: prismctl events; a `job submit` is safe to repeat with --key {key}"
                     )),
-                    None => failure.next("repeat it: it changes nothing"),
+                    None => failure.next("try again; the request is safe to repeat"),
                 }
             }
             ClientError::NotTheServer { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,
                 format!(
-                    "the server at {address} is not the one that is meant: {why}; nothing was sent to it; possible interception, or its root was changed"
+                    "cannot verify the server at {address}: {why}; nothing was sent to it; possible interception, or its root certificate was rotated"
                 ),
             )
-            .next("get its pin from an administrator, who sees it with `prismctl ca status`; then prismctl context add NAME --api URL --pin PIN, or put it into PRISM_PIN where that is set"),
+            .next("ask an administrator for the pin (`prismctl ca status`), then run prismctl context add NAME --api URL --pin PIN, or update PRISM_PIN if it is set"),
             ClientError::NotTheClient { address, why } if why == "NoApplicationProtocol" => {
-                let why = format!("{address} speaks no HTTP; nothing was sent");
-                Self::new(Exit::Unreachable, Fault::NotPrism, why).next("if that is the port at which machines join (4200), name that of the API (8008)")
+                let why = format!("{address} does not serve HTTP; nothing was sent");
+                Self::new(Exit::Unreachable, Fault::NotPrism, why).next("use the API port (8008 by default), not the port for joining nodes (4200)")
             }
             ClientError::NotTheClient { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,
                 format!(
-                    "the server at {address} does not take the certificate that was shown to it ({why}); nothing was carried out"
+                    "the server at {address} rejected the client certificate ({why}); nothing was done"
                 ),
             )
-            .next("get another from an administrator, who makes it with `prismctl ca issue`"),
+            .next("ask an administrator for a new certificate (`prismctl ca issue`)"),
             ClientError::Address { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
-                .next("name it as in --api http://127.0.0.1:8008"),
+                .next("use a URL such as --api http://127.0.0.1:8008"),
             ClientError::Tls { why, .. } if why.contains("KeyMismatch") => {
-                let why = "the certificate and the key that this context names do not belong together; nothing was sent";
-                Self::new(Exit::Usage, Fault::Contexts, why).next("take NAME.pem and NAME.key of the same `prismctl ca issue`")
+                let why = "this context's certificate and key do not match; nothing was sent";
+                Self::new(Exit::Usage, Fault::Contexts, why).next("use NAME.pem and NAME.key from the same `prismctl ca issue`")
             }
             ClientError::Tls { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
-                .next("give its pin, the root that `prismctl ca status` shows on the server: PRISM_PIN, or prismctl context add NAME --api https://HOST:PORT --pin PIN"),
+                .next("get the root pin from `prismctl ca status` on the server, then set PRISM_PIN or run prismctl context add NAME --api https://HOST:PORT --pin PIN"),
             ClientError::Protocol { .. } => Self::new(Exit::Usage, Fault::NotPrism, e.to_string())
-                .next("see which address is used: prismctl context ls"),
+                .next("check the address: prismctl context ls"),
         }
     }
 }
@@ -354,9 +357,9 @@ pub fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
     T::deserialize(answer).map_err(|e| {
         Failure::failed(
             Fault::NotPrism,
-            format!("the server's answer is not as this version expects it: {e}"),
+            format!("unexpected response from the server: {e}"),
         )
-        .next("see which version it is with `prismctl info -o json`; -o json prints any answer")
+        .next("check the server's version with `prismctl info -o json`; -o json prints the raw response")
     })
 }
 

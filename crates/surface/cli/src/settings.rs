@@ -1,4 +1,4 @@
-//! What a command works with, from its flags, the environment, the contexts file and defaults, in that order.
+//! Resolves global settings from flags, environment variables, the contexts file and defaults, in that order.
 
 use std::net::SocketAddr;
 
@@ -10,10 +10,10 @@ use crate::exit::{Exit, Failure};
 use crate::output::Format;
 use crate::own_node::{how_to_share_machine, how_to_start, node_of_machine};
 
-/// Flags that every verb takes.
+/// Flags accepted by every subcommand.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Globals {
-    /// Address of the API, such as http://127.0.0.1:8008 [default: that of the context]
+    /// API URL, such as http://127.0.0.1:8008 [default: from the context]
     #[arg(
         long,
         global = true,
@@ -23,7 +23,7 @@ pub struct Globals {
         help_heading = "Global options"
     )]
     pub api: Option<String>,
-    /// Which known cluster to talk to (see `prismctl context ls`) [default: the current one]
+    /// Context to use (see `prismctl context ls`) [default: the current context]
     #[arg(
         long,
         global = true,
@@ -32,7 +32,7 @@ pub struct Globals {
         help_heading = "Global options"
     )]
     pub context: Option<Name>,
-    /// Namespace to work in [default: that of the context, or `default`]
+    /// Namespace to use [default: from the context, or `default`]
     #[arg(
         long,
         global = true,
@@ -41,10 +41,10 @@ pub struct Globals {
         help_heading = "Global options"
     )]
     pub namespace: Option<Name>,
-    /// How long to wait for the server to answer one request [default: 30s]
+    /// Timeout for each request to the server [default: 30s]
     #[arg(long, global = true, env = "PRISM_TIMEOUT", value_name = "TIME", value_parser = parse_duration, help_heading = "Global options")]
     pub timeout: Option<Millis>,
-    /// How data is printed on standard output
+    /// Output format
     #[arg(
         short,
         long,
@@ -56,10 +56,10 @@ pub struct Globals {
         help_heading = "Global options"
     )]
     pub output: Format,
-    /// Say more about what is being done, on standard error
+    /// Print diagnostic details on standard error
     #[arg(short, long, global = true, help_heading = "Global options")]
     pub verbose: bool,
-    /// Whether `--context` is a flag and `--api` is none: then it comes before `PRISM_API`.
+    /// True if `--context` was passed as a flag and `--api` was not; the context then overrides `PRISM_API`.
     #[arg(skip)]
     pub is_context_first: bool,
 }
@@ -135,7 +135,7 @@ impl Globals {
             .is_some_and(|t| t.contains(|c: char| !c.is_ascii_graphic()))
         {
             return Err(Failure::usage(
-                "PRISM_TOKEN has more than a token: blanks, several lines or other than ASCII",
+                "PRISM_TOKEN is invalid: it contains spaces, line breaks or non-ASCII characters",
             ));
         }
         let all = context::path().map_or_else(|_| Ok(Contexts::default()), |p| context::load(&p));
@@ -251,15 +251,14 @@ pub fn no_server(job: Option<&str>) -> Failure {
     if let Some(job) = job {
         let job = &job[..job.floor_char_boundary(100)];
         return failure(format!(
-            "there is no run of {job} here, and no server is known"
+            "there is no local run of {job}, and no server is configured"
         ))
-        .next("prismctl job ls shows what ran here; name a server with --api");
+        .next("list local runs with `prismctl job ls`, or select a server with --api");
     }
     let start = how_to_start("prismd dev", true);
     let first = node_of_machine().unwrap_or_else(|| format!("start one here with `{start}`"));
-    let other = how_to_share_machine().unwrap_or("name one with --api or `prismctl context add`");
-    failure("no server is known to this command line".to_owned())
-        .next(format!("{first}, or {other}"))
+    let other = how_to_share_machine().unwrap_or("select one with --api or `prismctl context add`");
+    failure("no server is configured".to_owned()).next(format!("{first}, or {other}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Verbs that take several names: what cannot be done to one keeps none of the others from it.
+//! Runs a subcommand on several names, continuing when one of them fails.
 
 use crate::exit::{Exit, Failure};
 use crate::output::Out;
@@ -43,7 +43,7 @@ async fn in_turn(
         Some(first) => {
             let all = names.len();
             let text =
-                format!("{count} of {all} not {done}, as told above: nothing was changed there");
+                format!("{count} of {all} not {done} (see above); nothing was changed for those");
             Err(first.told(text).next(list))
         }
     }

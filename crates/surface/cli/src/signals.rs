@@ -1,4 +1,4 @@
-//! What whoever started this program has decided about signals.
+//! Waits for termination signals, and honours an inherited ignored SIGHUP (as under `nohup`).
 
 /// Whether it is to outlive its terminal: started by `nohup`.
 pub fn is_hangup_ignored() -> bool {

@@ -1,4 +1,4 @@
-//! Reading a job, sweep or sandbox file and the files that it names, which must lie beneath its own directory.
+//! Reads a job, sweep or sandbox file and the files it references, which must be inside its directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -60,7 +60,7 @@ fn meant(path: &Path) -> String {
         .find(|example| path.starts_with(Path::new("examples").join(example.name)));
     example.map_or(String::new(), |example| {
         format!(
-            "; write the example out here with: prismctl example {}",
+            "; create the example here with: prismctl example {}",
             example.name
         )
     })
@@ -125,7 +125,7 @@ fn of_shell(name: &str, bytes: &[u8]) -> Option<String> {
         quoted(name)
     };
     (!is_spec).then(|| {
-        format!("a script runs from a file that begins with #!/bin/bash; for a task a line: --map {file} -- '{{item}}'")
+        format!("to run a script, use a file that starts with #!/bin/bash; to run one task per line: --map {file} -- '{{item}}'")
     })
 }
 
@@ -137,7 +137,7 @@ fn resolve(
 ) -> Result<Submission, Unresolved> {
     let follows = own_file.is_none();
     if let Document::Sandbox(_) = document {
-        let text = "it holds a sandbox; make it with `prismctl sandbox create FILE`";
+        let text = "the file defines a sandbox; create it with `prismctl sandbox create FILE`";
         return Err(Unresolved::File(text.to_owned()));
     }
     let folders = open_folders(&mut document, directory)?;
@@ -150,7 +150,7 @@ fn resolve(
             .map_or(0, |meta| meta.len());
         if wanted.field == "map" && size > wanted.max_bytes {
             return Err(Unresolved::File(format!(
-                "map: {} has {} MiB, and the lines of one job may have {} MiB: make them shorter, split them into several jobs, or use an `array` whose tasks look their line up",
+                "map: {} is {} MiB, and the limit per job is {} MiB: shorten the lines, split them across jobs, or use an `array` whose tasks look up their own line",
                 wanted.path,
                 size.div_ceil(1 << 20),
                 wanted.max_bytes >> 20
@@ -290,7 +290,7 @@ fn open_wanted(directory: &Path, wanted: &Wanted, follows: bool) -> Result<File,
     })?;
     if !follows && !real.starts_with(&base) {
         return Err(format!(
-            "it leads out of {} to {}, and a job file sends only what lies beside it: show it to tasks with `volumes`, copy it there, or run the script or command itself with --file {}, which follows links",
+            "it points outside {} to {}, and a job file can only upload files inside its own directory: mount it with `volumes`, copy it there, or run the script or command directly with --file {}, which follows links",
             directory.display(),
             real.display(),
             wanted.path
@@ -386,7 +386,7 @@ mod tests {
         assert!(refused(Path::new("/dev/zero")).contains("not a regular file"));
         std::os::unix::fs::symlink("/etc/hostname", base.join("link")).unwrap();
         let path = put(base, "link.yaml", "job: a\ncommand: [cat]\nfiles: [link]\n");
-        assert!(refused(&path).contains("leads out of"));
+        assert!(refused(&path).contains("points outside"));
         let path = put(base, "box.yaml", "sandbox: box\n");
         assert!(refused(&path).contains("prismctl sandbox create"));
         let path = put(base, "bad.yaml", "job: a\ncomand: [cat]\n");

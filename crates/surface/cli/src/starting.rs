@@ -1,4 +1,4 @@
-//! A server of this account that has just been started, as by `docker run -d` or a login: it says how it is reached once it is ready.
+//! Waits for a local server that has just started, for example through `docker run -d`, to write its context.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! The standard streams, which wait for their other end also when a program that shares them has made them non-blocking, as Node does.
+//! Standard streams that block even if another process sharing them, such as Node.js, made them non-blocking.
 
 use std::io::{self, Read, StderrLock, StdinLock, StdoutLock, Write};
 use std::os::fd::AsFd;

@@ -1,4 +1,4 @@
-//! Limits of the account or shell that end a program without a word of theirs, as shared hosts set them. Work inherits them.
+//! Reports ulimits, which tasks inherit and which can kill a program without an error message.
 
 use rustix::process::{Resource, getrlimit};
 
@@ -6,10 +6,10 @@ use crate::output::human;
 
 /// What each limits, and the letter of `ulimit` for it.
 const LIMITS: [(Resource, &str, char); 4] = [
-    (Resource::As, "of addresses", 'v'),
+    (Resource::As, "of address space", 'v'),
     (Resource::Data, "of memory", 'd'),
-    (Resource::Fsize, "in a file", 'f'),
-    (Resource::Cpu, "of a processor", 't'),
+    (Resource::Fsize, "per file", 'f'),
+    (Resource::Cpu, "of CPU time", 't'),
 ];
 
 /// Those that are set, for people. Within a task or a sandbox they are Prism's own.
@@ -27,7 +27,7 @@ pub fn told() -> Option<String> {
     });
     let set = set.collect::<Vec<_>>().join(", ");
     (!set.is_empty()).then(|| {
-        format!("each process that is started from this shell, Prism's own too, may have at most {set}, whatever a job asks for; see /etc/security/limits.conf")
+        format!("this shell limits every process, including Prism, to {set}, regardless of what a job requests; see /etc/security/limits.conf")
     })
 }
 

@@ -1,4 +1,4 @@
-//! What a task did not find, though it lies here: beside its script or job file, or in the working directory.
+//! Hints for files that a task could not find because they exist locally but were not uploaded.
 
 use std::path::{Path, PathBuf};
 
@@ -105,13 +105,13 @@ impl Origin {
         }
         if let Some(folder) = environment_of(&self.folder, &path) {
             return Some(format!(
-                "{folder} is an environment of Python here, and tasks have none of this name: `python: {folder}` (--python) brings it, or {}",
+                "{folder} is a local Python environment that tasks cannot access: use `python: {folder}` (--python), or {}",
                 self.volume(folder)
             ));
         }
         if spec.has_project() {
             return Some(format!(
-                "{path} is here; a project is without what .gitignore and .prismignore name and folders of fetched files, and its `outputs` begin empty: name it in `files`, or {}",
+                "{path} exists locally, but project uploads skip `outputs`, downloaded outputs and paths in .gitignore or .prismignore: list it in `files`, or use {}",
                 self.volume(&path)
             ));
         }
@@ -137,7 +137,7 @@ impl Origin {
                 path[beside.len() + 1..].to_owned(),
             ),
         };
-        let in_file = format!("in `files` of the job file: files: [{path}]");
+        let in_file = format!("list it in the job file: files: [{path}]");
         let flag = match self.has_file != Some(true) && go_to != Path::new(".") {
             true => format!(
                 "go to {} and add --file {}",
@@ -155,13 +155,13 @@ impl Origin {
         let folder = Path::new(&path).parent().and_then(Path::to_str);
         let folder = folder.filter(|folder| !folder.is_empty() && !name.is_module);
         let to_write = folder.map_or(String::new(), |folder| {
-            format!("; for a task that writes there: {}", self.volume(folder))
+            format!("; to let tasks write there: {}", self.volume(folder))
         });
         let of_list = folder.filter(|_| matches!(spec.work, Work::Map { .. }));
         let for_all = of_list.map_or(String::new(), |folder| {
-            format!("; for all items, all of {folder}")
+            format!("; to cover every item, include all of {folder}")
         });
-        format!("{path} is here but was not sent: {way}{for_all}{to_write}")
+        format!("{path} exists locally but was not uploaded: {way}{for_all}{to_write}")
     }
 
     /// How a folder is shown to tasks itself.
@@ -187,11 +187,11 @@ impl Origin {
         })?;
         if spec.has_project() {
             return Some(format!(
-                "a project is without what .gitignore and .prismignore name, and its `outputs` begin empty; for a task that writes to {folder}: outputs: [{folder}]"
+                "project uploads skip paths in .gitignore or .prismignore, and `outputs` start empty; to let tasks write to {folder}, set outputs: [{folder}]"
             ));
         }
         Some(format!(
-            "{folder} is a folder here, and tasks have none of this name: {}",
+            "{folder} is a local directory that tasks cannot access: use {}",
             self.volume(folder)
         ))
     }

@@ -1,4 +1,4 @@
-//! Folders of this machine that a job's tasks see: from paths as people write them to those that a server understands.
+//! Resolves the host paths of volumes as users write them into absolute paths for the server.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -49,7 +49,7 @@ pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), Strin
     for (link, real) in links {
         let _nobody_reads_it = writeln!(
             crate::stdio::stderr(),
-            "the volume {link} is taken as {real}, where that link leads now"
+            "the volume {link} is a link; using its current target {real}"
         );
     }
     Ok(())
@@ -147,7 +147,12 @@ pub fn doubts(spec: &JobSpec) -> Vec<String> {
         let within = within.strip_prefix(&volume.at).ok()?.to_owned();
         let is_there =
             within.as_os_str().is_empty() || Path::new(&volume.path).join(within).exists();
-        (!is_there).then(|| format!("tasks do not see {file}: the volume {} is in its place; name another, as in PATH:other", volume.path))
+        (!is_there).then(|| {
+            format!(
+                "{file} is hidden by the volume {}; choose another mount point, as in PATH:other",
+                volume.path
+            )
+        })
     };
     let closed = |volume: &VolumeSpec| {
         let is_above = |other: &&VolumeSpec| {
@@ -166,7 +171,7 @@ pub fn doubts(spec: &JobSpec) -> Vec<String> {
     let database = |VolumeSpec { path, .. }: &VolumeSpec| {
         let has_log = Path::new(&format!("{path}-wal")).exists()
             && spec.isolation == prism_spec::IsolationSpec::Sandbox;
-        has_log.then(|| format!("SQLite has the newest rows of {path} in files beside it: make its folder the volume"))
+        has_log.then(|| format!("SQLite keeps the newest rows of {path} in separate files: mount its directory instead"))
     };
     let volumes = spec.volumes.iter();
     volumes
@@ -194,9 +199,9 @@ pub fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
     }
     let real = real.map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound if goes_on_with_colon(&directory.join(with_home(&volume.path))) => {
-            format!("{e}; the last `:` begins the place where tasks see it, so name one after a path with a colon: 'PATH:data'")
+            format!("{e}; the last `:` starts the mount point, so add one if the path contains a colon: 'PATH:data'")
         }
-        std::io::ErrorKind::NotFound if !volume.read_only => format!("{e}; a folder for results has to be made first, and a volume by name is `volumes: [{{name: NAME, at: PLACE}}]` in a file"),
+        std::io::ErrorKind::NotFound if !volume.read_only => format!("{e}; create the directory first, or for a named volume use `volumes: [{{name: NAME, at: PATH}}]` in a file"),
         _ => e.to_string(),
     })?;
     let text = lasting(&real).into_os_string().into_string();
@@ -291,15 +296,15 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
                 let more = if to.is_absolute() {
                     ""
                 } else {
-                    ", and name the link by its whole path"
+                    ", and refer to the link by its absolute path"
                 };
                 return Some(format!(
-                    "{link}, which is in no volume: add to `volumes`, or add --volume {volume}{more}"
+                    "{link}, which is outside all volumes: add the target to `volumes`, or use --volume {volume}{more}"
                 ));
             }
             if to.is_absolute() {
                 return Some(format!(
-                    "{link}, which tasks see under another name: make it a relative link, or show the folder at its own path"
+                    "{link}, which tasks see at a different path: make it a relative link, or mount the directory at its own path"
                 ));
             }
         }
@@ -310,7 +315,7 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
         (volume, within) => Path::new(&volume.at).join(within),
     };
     (seen != Path::new(TASK_DIR).join(path))
-        .then(|| format!("{path} is shown to tasks as {}", seen.display()))
+        .then(|| format!("tasks see {path} as {}", seen.display()))
 }
 
 #[cfg(test)]

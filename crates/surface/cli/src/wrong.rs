@@ -1,4 +1,4 @@
-//! A wrong command line, told as every other failure: what is wrong, how it is written, and the page about it.
+//! Formats command-line parsing errors like all other errors: the problem, the usage and the error code.
 
 use std::process::ExitCode;
 
@@ -50,9 +50,10 @@ fn told(e: &clap::Error, program: &str) -> Failure {
     {
         // A similar flag would mean something else.
         let text = format!(
-            "{given}: a retry runs what was submitted, and changes its limits at most; nothing was done"
+            "{given}: a retry can only change the limits of the submitted job; nothing was done"
         );
-        return Failure::usage(text).next(format!("submit anew: {program} job submit {given} …"));
+        return Failure::usage(text)
+            .next(format!("submit a new job: {program} job submit {given} …"));
     }
     let failure = Failure::usage(format!("{said}; nothing was done"));
     if usage.is_empty() {
@@ -64,7 +65,7 @@ fn told(e: &clap::Error, program: &str) -> Failure {
         .split(' ')
         .take_while(|w| w.bytes().all(|b| b.is_ascii_lowercase()))
         .collect();
-    failure.next(format!("{usage}; more with {} --help", verb.join(" ")))
+    failure.next(format!("{usage}; see {} --help", verb.join(" ")))
 }
 
 #[cfg(test)]
@@ -82,13 +83,13 @@ mod tests {
         assert_eq!(
             shown("prismctl job sumbit x"),
             "error: unrecognized subcommand 'sumbit'; a similar subcommand exists: 'submit'; nothing was done\n  \
-             next: prismctl job [OPTIONS] <COMMAND>; more with prismctl job --help\n  \
+             next: prismctl job [OPTIONS] <COMMAND>; see prismctl job --help\n  \
              more: prismctl explain PRISM-C001"
         );
         assert_eq!(
             shown("prismctl job logs"),
             "error: the following required arguments were not provided: <JOB>; nothing was done\n  \
-             next: prismctl job logs <JOB>; more with prismctl job logs --help\n  \
+             next: prismctl job logs <JOB>; see prismctl job logs --help\n  \
              more: prismctl explain PRISM-C001"
         );
         let retried = shown("prismctl job retry --env A=1 fit");

@@ -1,4 +1,4 @@
-//! Every spec under `examples/` is read, resolved and expanded.
+//! Checks that every spec under `examples/` parses, resolves and expands.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Programs, libraries and packages that are installed outside `/usr`, and the volumes by which a sandbox has them.
+//! Finds programs, libraries and packages installed outside `/usr`, and suggests volumes that mount them.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -50,9 +50,7 @@ pub fn shown_to_tasks(program: &Path) -> String {
         }
     }
     if volumes.is_empty() {
-        return format!(
-            "{shown} is not on the PATH of tasks: name it in full, or set that with --env PATH"
-        );
+        return format!("{shown} is not on the task's PATH: use its full path, or pass --env PATH");
     }
     let volumes = volumes.join(" ");
     let top = program.ancestors().nth(2).filter(|top| {
@@ -68,12 +66,12 @@ pub fn shown_to_tasks(program: &Path) -> String {
             "environments"
         };
         format!(
-            "; `{name}: {}` in a job file brings it to any node",
+            "; `{name}: {}` in a job file makes it available on any node",
             top.display()
         )
     });
     format!(
-        "to run {shown}, name it in full and show it to tasks with {volumes} (`volumes` in a job file), or use `isolation: none`; a server allows both with --allow-plain{field}"
+        "to run {shown}, use its full path and mount it with {volumes} (`volumes` in a job file), or use `isolation: none`; on a server, both require --allow-plain{field}"
     )
 }
 

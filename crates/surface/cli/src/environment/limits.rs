@@ -1,4 +1,4 @@
-//! Hints for a task that was refused memory, a thread or a process.
+//! Hints for tasks that hit a memory, thread or process limit.
 
 use prism_spec::JobSpec;
 
@@ -9,26 +9,28 @@ use crate::output::{Out, human};
 pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bool, out: &Out) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_MEMORY) && ran_here && crate::ulimits::allow_less_than(spec.resources.memory.0) {
-        out.note("a task that is started from this shell has less memory than the job asks for: see ulimit -v and -d");
+        out.note(
+            "this shell limits tasks to less memory than the job requests: check ulimit -v and -d",
+        );
     } else if said(NO_MEMORY) {
         out.note(&format!(
-            "a task has the memory that the job asks for, which is {}: raise it with --memory, or `resources.memory` in a job file",
+            "each task is limited to {} of memory: raise the limit with --memory, or `resources.memory` in a job file",
             human::size(spec.resources.memory.0)
         ));
     }
     if said(NO_SHADOW) {
-        out.note("without control groups the limit on memory counts what a program reserves, and sanitizers reserve terabytes: run it where `prismctl doctor` finds `cgroup-memory`");
+        out.note("without cgroups, reserved memory counts towards the limit, and sanitizers reserve terabytes: use a machine where `prismctl doctor` reports `cgroup-memory` as ok");
     }
     // Where the node names the limit that was hit, no other is guessed.
     if said(&["or service was hit", "container was hit", "(TasksMax)"]) {
         return;
     }
     if said(&[prism_types::PROCESSES_HIT]) {
-        return out.note("`pids` in a job file lets a task have more processes and threads");
+        return out.note("raise `pids` in the job file to allow more processes and threads");
     }
     if said(NO_THREAD) {
         out.note(&format!(
-            "a task has {} processes and threads (`pids`), and without control groups each thread counts {} (ulimit -s) of its {} of memory (--memory)",
+            "each task is limited to {} processes and threads (`pids`); without cgroups, each thread also uses {} (ulimit -s) of the task's {} of memory (--memory)",
             spec.pids,
             human::size(rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(8 << 20)),
             human::size(spec.resources.memory.0)
@@ -39,6 +41,6 @@ pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bo
         && (said(NO_THREAD) || said(NO_PROCESS))
         && !rustix::process::geteuid().is_root()
     {
-        out.note(&format!("on this machine your account may have {most} processes and threads in all (ulimit -u, /etc/security/limits.conf)"));
+        out.note(&format!("on this machine your account is limited to {most} processes and threads in total (ulimit -u, /etc/security/limits.conf)"));
     }
 }

@@ -1,4 +1,5 @@
-//! Hints for those whose task lacked what their own shell has: files, packages and programs of this machine, its memory, its network.
+//! Hints for tasks that failed because they lack something the user's shell has: files, packages, programs,
+//! memory or network access.
 
 mod installed;
 mod limits;
@@ -58,18 +59,18 @@ fn note_missing_of(
         .find(is_lacking)
     {
         return out.note(&format!(
-            "the node has no {path}: a volume is not sent, and unless it is shown at its own path, is looked for where its links lead on the machine that submits; a node offers its own with prismd --volume NAME=DIR, for `volumes: [{{name: NAME}}]`"
+            "{path} does not exist on the node: volumes are not uploaded, and their symlinks are resolved on the submitting machine unless the volume is mounted at its own path; to use a directory of the node, start it with prismd --volume NAME=DIR and set `volumes: [{{name: NAME}}]`"
         ));
     }
     if said(NO_FILE) && said(&["/dev/fd/"]) {
-        return out.note("what <(…) gives is a pipe of your shell, which no task has: write it to a file, or quote the line: bash -c '… <(…)'");
+        return out.note("<(…) creates a pipe in your shell, which tasks cannot read: write the data to a file, or quote the command: bash -c '… <(…)'");
     }
     if said(&["Device or resource busy"]) && !is_plain && !spec.volumes.is_empty() {
-        return out.note("a volume itself cannot be removed or replaced, as sed -i, gzip and mv do with a file: name the folder that holds it, or empty a folder with rm -rf out/*");
+        return out.note("a mounted volume cannot be removed or replaced (as sed -i, gzip and mv do): mount its parent directory instead, or empty a directory with rm -rf out/*");
     }
     if let Some(name) = message.and_then(|message| own_variable(spec, message)) {
         out.note(&format!(
-            "a task has no variables of your shell: pass it on with --env {name}"
+            "tasks do not inherit your shell's variables: add --env {name}"
         ));
     }
     for (words, folder) in IN_PROJECT {
@@ -78,7 +79,7 @@ fn note_missing_of(
             .iter()
             .any(|volume| volume.path.ends_with(folder));
         if said(words) && !is_shown && std::path::Path::new(folder).is_dir() {
-            out.note(&format!("a task has a directory of its own, without the {folder} of this one: show it with --volume {folder} (`volumes` in a job file)"));
+            out.note(&format!("tasks run in their own directory, without {folder}: mount it with --volume {folder} (`volumes` in a job file)"));
         }
     }
     if let Some(hint) = message.and_then(|message| origin.hint(spec, message)) {
@@ -89,7 +90,7 @@ fn note_missing_of(
         && spec.isolation == IsolationSpec::None
         && let Some(flags) = own_packages(spec)
     {
-        out.note(&format!("a task has neither your home nor your variables; it finds your packages of Python with {flags}"));
+        out.note(&format!("tasks do not inherit your home directory or variables; to use your Python packages, add {flags}"));
     }
     note_of_shell(spec, message, out);
     if !is_plain {

@@ -1,4 +1,4 @@
-//! Hints for a task that was a plain process, of the places that it has for files.
+//! Hints about directories and shared memory for unsandboxed tasks.
 
 use prism_api::TaskView;
 use rustix::process::Signal;
@@ -16,20 +16,20 @@ pub(super) fn note_of_plain(task: &TaskView, ran_here: bool, out: &Out) {
     };
     let is_denied = said(&["Permission denied"]);
     if is_denied && said(&["/tmp/prism-", "/dev/shm/prism-"]) {
-        out.note("if the program has become another user: a plain task's own folders are closed to those; work in /tmp, and add --env TMPDIR=/tmp");
+        out.note("if the program switched user, it can no longer access the task's directories: work in /tmp and add --env TMPDIR=/tmp");
     }
     if is_denied
         && ran_here
         && let Some(state) = dirs::state().filter(|state| prism_sandbox::is_noexec(state))
     {
-        out.note(&format!("no program that a task brings or makes can run in {}, which is mounted noexec: XDG_STATE_HOME names another place", state.display()));
+        out.note(&format!("tasks cannot run programs stored in {}, which is mounted noexec: set XDG_STATE_HOME to another directory", state.display()));
     }
     if said(NO_SOCKET) {
-        out.note("a plain task's directory and home have too long a path for sockets: make them in $TMPDIR, or begin its script with HOME=$TMPDIR");
+        out.note("an unsandboxed task's working and home directory paths are too long for Unix sockets: create sockets in $TMPDIR, or start the script with HOME=$TMPDIR");
     }
     let is_bus_error =
         task.signal == Some(Signal::BUS.as_raw()) || said(&["bus error", "Bus error"]);
     if is_bus_error && prism_sandbox::in_container() {
-        out.note("a bus error may be a full /dev/shm, which Docker makes 64 MB unless told: docker run --shm-size=2g");
+        out.note("a bus error can mean that /dev/shm is full (64 MB by default in Docker): docker run --shm-size=2g");
     }
 }

@@ -1,4 +1,4 @@
-//! What a task lacks for being in a sandbox: the machine's files, programs and network.
+//! Hints for tasks that failed because the sandbox hides the host's files, programs or network.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,38 +18,38 @@ use crate::volumes;
 pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
-        out.note("a task has no other owners for files, as this account has one id on this machine: write tar --no-same-owner, cp --no-preserve=ownership or rsync --no-o --no-g, or do what `prismctl doctor` says of users");
+        out.note("tasks cannot change file owners because this account can map only one user ID: use tar --no-same-owner, cp --no-preserve=ownership or rsync --no-o --no-g, or follow the advice on users in `prismctl doctor`");
     }
     if said(&["Permission denied"])
         && let Some((path, id)) = of_a_stranger(spec)
     {
         out.note(&format!(
-            "{path} belongs to the id {id}, and to tasks of root what belongs to ids from {IDS} on is a stranger's: run this as its owner or with --isolation none"
+            "{path} belongs to ID {id}, and sandboxes started by root do not map IDs of {IDS} and above: run as the owner, or with --isolation none"
         ));
     }
     if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
-        out.note("a task can write neither in /usr nor in a volume that is read-only: show it a folder for results with --volume FOLDER, and name that by its relative path");
+        out.note("tasks cannot write to /usr or to read-only volumes: mount an output directory with --volume DIR and use its relative path");
     }
     if said(NO_NETWORK) && !spec.attached.has_network() {
-        out.note("a task has no network but a loopback of its own: give it one with --network internet (`network` in a job file), or run it with --isolation none");
+        out.note("tasks have no network access by default: add --network internet (`network` in a job file), or use --isolation none");
     }
     if said(NO_NETWORK) && said(&["localhost", "127.0.0.1"]) {
-        out.note("localhost is the task itself; it reaches its machine as host.prism.internal, with --network host.prism.internal:PORT");
+        out.note("localhost is the task itself; to reach the host, connect to host.prism.internal and add --network host.prism.internal:PORT");
     }
     if let Some(device) = message.and_then(device) {
         out.note(&format!(
-            "a task has none of this machine's devices, such as {device}: run it with --isolation none, or give it one with --gpu 1 or --device"
+            "tasks cannot access host devices such as {device} by default: add --gpu 1 or --device, or use --isolation none"
         ));
     }
     if spec.has_project() && said(&["not a git repository", "InvalidGitRepositoryError"]) {
-        out.note("a project is without .git: name that in `files`, or pass the commit with --env");
+        out.note("project uploads skip .git: list it in `files`, or pass the commit with --env");
     }
     if spec.has_project()
         && said(&[NO_MODULE])
         && std::env::var_os("PYTHONPATH").is_some()
         && !spec.env.contains_key("PYTHONPATH")
     {
-        return out.note("this shell has a PYTHONPATH: pass it on with --env PYTHONPATH");
+        return out.note("tasks do not inherit this shell's PYTHONPATH: add --env PYTHONPATH");
     }
     if spec.image == ImageRef::Host {
         note_of_host(spec, message, out);
@@ -75,10 +75,10 @@ fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &Out) {
         let own = if spec.has_project() {
             ""
         } else {
-            "; modules of your own come with `project: .`"
+            "; to include your own modules, set `project: .`"
         };
         return out.note(&format!(
-            "its Python is that of {python}: install the package there{own}"
+            "the task uses the Python in {python}: install the package there{own}"
         ));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
@@ -114,12 +114,12 @@ fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
                 .any(|v| Path::new(source).starts_with(&v.at))
         }) {
             Some(source) => format!(
-                "{} has an editable package, which lies in {source}: show that too, with --volume {}",
+                "{} has an editable package in {source}: mount it too with --volume {}",
                 environment.display(),
                 quoted(&format!("{source}:{source}:ro"))
             ),
             None => format!(
-                "{0} is shown to tasks: see that the package is installed there, and that the command names its bin/python or the job has --env PATH",
+                "{0} is mounted: check that the package is installed there, and run its bin/python or add --env PATH",
                 environment.display()
             ),
         },
@@ -136,7 +136,7 @@ fn looked_for(spec: &JobSpec, message: &str) -> Option<String> {
         .get("PATH")
         .map_or(prism_spec::TASK_PATH, String::as_str);
     Some(format!(
-        "{name} was looked for in {path}; install it there, or bring it with `python: ENVIRONMENT`, `environments: [FOLDER]` or an `image`"
+        "{name} was not found in {path}; install it there, or provide it with `python: ENVIRONMENT`, `environments: [DIR]` or an `image`"
     ))
 }
 
@@ -195,14 +195,13 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
         let path = real.as_deref().and_then(Path::to_str).unwrap_or(path);
         let volume = quoted(&format!("{path}:{path}"));
         return Some(format!(
-            "{path} is on this machine, but a task sees only /usr and the files sent with it: show it with --volume {volume} \
-             (`volumes` in a job file), or run the job with --isolation none (`isolation: none`); a server allows both with --allow-plain"
+            "{path} exists on this machine, but tasks see only /usr and uploaded files: mount it with --volume {volume} (`volumes` in a job file), or use --isolation none (`isolation: none`); on a server, both require --allow-plain"
         ));
     }
     if let Some(folder) = library_folder(message) {
         let volume = quoted(&format!("{folder}:{folder}:ro"));
         return Some(format!(
-            "a task sees only /usr, and this machine has that library in {folder}: show it with --volume {volume}"
+            "the library is in {folder}, but tasks see only /usr: mount it with --volume {volume}"
         ));
     }
     if let Some(program) = not_found(message)
@@ -215,12 +214,10 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     }
     Some(match activated.filter(|_| message.contains(NO_MODULE)) {
         Some(path) => format!(
-            "a task sees no activated environment; {}",
+            "the task does not use your activated environment; {}",
             shown_to_tasks(&Path::new(path).join("bin/python"))
         ),
-        None => "a task sees this machine's own /usr and the files sent with it, and no activated environment; \
-         `isolation: none` and a command with the full path of the program run it with what is installed here; \
-             `python: .venv` (--python) brings an environment, and `environments: [FOLDER]` other tools"
+        None => "the task sees only /usr and uploaded files: add a Python environment with `python: .venv` (--python) or other tools with `environments: [DIR]`, or use `isolation: none` with the full path of the program"
             .to_owned(),
     })
 }

@@ -1,4 +1,4 @@
-//! What every task lacks of the shell that submitted it: its home and its variables.
+//! Hints for tasks that need the submitting shell's home directory or environment variables.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
         && std::env::var_os(libraries).is_some()
         && !spec.env.contains_key(libraries)
     {
-        out.note("your shell finds libraries by a variable: pass it on with --env LD_LIBRARY_PATH");
+        out.note("tasks do not inherit your shell's library path: add --env LD_LIBRARY_PATH");
     }
     if let Some(path) = message
         .zip(std::env::home_dir())
@@ -26,11 +26,11 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
     {
         let volume = quoted(&format!("~/{path}:{path}"));
         out.note(&format!(
-            "a task has a home of its own, without your ~/{path}: show it with --volume {volume}"
+            "tasks have their own home directory, without your ~/{path}: mount it with --volume {volume}"
         ));
     }
     if said(&["dubious ownership"]) {
-        out.note("a task has a home of its own, without your settings of git: write git -c safe.directory='*' …");
+        out.note("tasks have their own home directory, without your git configuration: use git -c safe.directory='*' …");
     }
     let own = message
         .and_then(not_found)
@@ -38,7 +38,7 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
         .and_then(|name| of_shell(name, &std::env::var_os("PATH")?));
     if let Some(program) = own.filter(|_| spec.isolation == IsolationSpec::None) {
         out.note(&format!(
-            "on a server a task has not the PATH of your shell: write {}, or --env PATH",
+            "tasks on a server do not inherit your PATH: use {}, or add --env PATH",
             program.display()
         ));
     }

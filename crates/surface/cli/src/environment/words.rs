@@ -1,4 +1,4 @@
-//! The words by which programs tell what they lack.
+//! Fragments of other programs' error messages that identify a missing resource.
 
 /// What Python says of a package that is not there.
 pub const NO_MODULE: &str = "No module named";

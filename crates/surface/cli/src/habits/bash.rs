@@ -1,4 +1,5 @@
-//! What bash alone knows, in a line or script that `sh` reads. On Debian and Ubuntu that is dash, which takes these for something else and goes on.
+//! Warns about bashisms in commands and scripts run by `sh`. On Debian and Ubuntu `sh` is dash, which
+//! misinterprets them without failing.
 
 use prism_spec::{Submission, Work};
 
@@ -24,7 +25,7 @@ pub(super) fn doubt(submission: &Submission) -> Option<String> {
     let of_text = |text: &str| of_text(text, |name| spec.env.contains_key(name));
     let of_line = |line: &str| {
         Some(format!(
-            "a command is read by sh, where {}; for bash, write -- bash -c '…', or #!/bin/bash as the first line of `command`",
+            "the command is run by sh, where {}; for bash, write -- bash -c '…', or #!/bin/bash as the first line of `command`",
             of_text(line)?
         ))
     };
@@ -34,7 +35,7 @@ pub(super) fn doubt(submission: &Submission) -> Option<String> {
             let file = spec.files.iter().find(|file| file.path == *path)?;
             let script = String::from_utf8_lossy(submission.blobs.get(&file.sha256)?);
             Some(format!(
-                "{path} is read by sh, where {}; for bash, make #!/bin/bash its first line",
+                "{path} is run by sh, where {}; for bash, make #!/bin/bash its first line",
                 of_text(&script).filter(|_| !script.starts_with("#!"))?
             ))
         }
@@ -74,7 +75,7 @@ fn of_text(text: &str, is_given: impl Fn(&str) -> bool) -> Option<String> {
     let braces = bare.split('{').skip(1);
     let mut braces = braces.filter_map(|rest| Some(rest.split_once('}')?.0));
     let several = braces.find(|inner| is_range(inner) || is_list(inner))?;
-    Some(format!("{{{several}}} stays as it is"))
+    Some(format!("{{{several}}} is not expanded"))
 }
 
 fn without_keywords(command: &str) -> &str {

@@ -1,4 +1,5 @@
-//! A list of commands whose lines are run within a longer one, as in `cd data && {item}`. There a line is words, and its `>` an argument.
+//! Warns about shell operators in map items used inside a longer command, as in `cd data && {item}`. There an
+//! item's `>` is a literal argument.
 
 use prism_spec::{JobSpec, Work};
 
@@ -37,6 +38,6 @@ pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
     let of_shell = |line| unquoted(line).chars().find(|c| OF_SHELL.contains(c));
     let sign = lines.iter().find_map(of_shell)?;
     Some(format!(
-        "within a longer command a line of the list is words, and its {sign} is passed on as it stands: to have the shell read it, write eval \"{{item}}\", or behind `timeout` and the like sh -c \"$PRISM_MAP_ITEM\""
+        "inside a longer command, {sign} in an input line is passed as a literal argument: to have the shell interpret it, use eval \"{{item}}\", or sh -c \"$PRISM_MAP_ITEM\" after a wrapper such as `timeout`"
     ))
 }

@@ -1,5 +1,5 @@
-//! Programs within a command that have an `index` or `item` of their own, and write it in braces, as Python's `f"part_{index}"` does.
-//! The task's is put in there.
+//! Warns when inline code has its own `index` or `item` variable in braces, as in Python's `f"part_{index}"`,
+//! which Prism would substitute.
 
 use prism_spec::{JobSpec, Work, placeholders};
 
@@ -18,7 +18,7 @@ pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
     };
     let name = names.iter().find(is_both)?;
     Some(format!(
-        "{{{name}}} is filled in before the command runs, whatever the program means by {name}: for the program's own, write {{{{{name}}}}}"
+        "Prism substitutes {{{name}}} before the command runs: to use the program's own {name} variable, write {{{{{name}}}}}"
     ))
 }
 

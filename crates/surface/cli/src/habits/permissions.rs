@@ -1,4 +1,4 @@
-//! What an ordinary account expects of the modes and groups of its files, and root of a sandbox does not keep to.
+//! Warns about file modes, groups and umasks that tasks do not honour.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -26,10 +26,10 @@ pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
         let Some(file) = own else { continue };
         let path = entry.path();
         if file.mode() & 0o200 == 0 {
-            protected.get_or_insert_with(|| format!("{} is write-protected, which may not bind a task, as that is root of its sandbox: show originals with :ro", path.display()));
+            protected.get_or_insert_with(|| format!("{} is write-protected, but tasks run as root in their sandbox and may still change it: mount it with :ro", path.display()));
         }
         if file.gid() != getegid().as_raw() && !path.parent().is_some_and(hands_group_down) {
-            shared.get_or_insert_with(|| format!("tasks cannot give the group of {} to a file that replaces it: give its folder that group and chmod g+s, or use --isolation none", path.display()));
+            shared.get_or_insert_with(|| format!("a task that replaces {} cannot preserve its group: give the directory that group and run chmod g+s, or use --isolation none", path.display()));
         }
     }
     protected.into_iter().chain(shared).collect()
@@ -51,6 +51,6 @@ pub fn of_umask(spec: &JobSpec) -> Option<String> {
         .trim();
     let is_private = u32::from_str_radix(mask, 8).ok()? & 0o004 != 0;
     (is_private && !serde_json::json!(spec.work).to_string().contains("umask")).then(|| {
-        format!("tasks make files with their server's umask, not yours: to keep them from others, begin the command with `umask {mask};`")
+        format!("tasks create files with the server's umask, not yours: to keep the files private, start the command with `umask {mask};`")
     })
 }

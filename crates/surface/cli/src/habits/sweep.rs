@@ -1,4 +1,4 @@
-//! What would let a sweep complete and name a wrong best.
+//! Warns about mistakes that would let a sweep complete with the wrong best beam (trial).
 
 use prism_spec::{JobSpec, Runner, Submission, SweepWork, parameter_variable, placeholders};
 
@@ -14,7 +14,7 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
     }
     all.extend(in_aggregate(spec, sweep));
     if line.contains(" | ") && !line.contains("pipefail") {
-        all.push("a pipe ends as its last program does, so a beam that crashes before the `|` counts as done, and can be best: put it into a script of bash with `set -o pipefail`".to_owned());
+        all.push("a pipeline exits with the status of its last command, so a beam that crashes before the `|` counts as completed and can be ranked best: use a bash script with `set -o pipefail`".to_owned());
     }
     let is_batch = |name: &String| name == "bs" || name.to_lowercase().contains("batch");
     if let Some(name) = sweep
@@ -22,7 +22,7 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
         .as_ref()
         .and_then(|_| sweep.parameters().into_iter().find(is_batch))
     {
-        all.push(format!("an early stop compares beams at the same line with the metric: as {name} differs, print that once an epoch, and not for each step"));
+        all.push(format!("early stopping compares beams after the same number of metric reports: because {name} varies, print the metric once per epoch, not once per step"));
     }
     all
 }
@@ -53,7 +53,7 @@ fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option
         _ => format!("the runner {}", runner.name),
     };
     Some(format!(
-        "{who} does not seem to get {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or let it read params.json or {}",
+        "{who} does not seem to receive {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or read params.json or {}",
         names.join(", "),
         parameter_variable(first)
     ))
@@ -66,7 +66,7 @@ fn in_aggregate(spec: &JobSpec, sweep: &SweepWork) -> Option<String> {
     let is_used = of_best.iter().any(|open| line.contains(open))
         || sweep.parameters().iter().any(|name| is_passed(&line, name));
     is_used.then(|| format!(
-        "names in braces stay as they are in the aggregate's command: it reads results.json, and a job with `after: [{0}]` can have {{{0}.best.NAME}}",
+        "placeholders are not substituted in the aggregate command: read results.json, or use {{{0}.best.NAME}} in a job with `after: [{0}]`",
         spec.name
     ))
 }
@@ -109,7 +109,7 @@ fn as_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
     };
     let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
     let unset = names.filter(|name| is_used(name) && !is_set(name));
-    unset.map(|name| format!("the command has the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
+    unset.map(|name| format!("the command uses the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
 }
 
 /// Names in braces in variables that are nearly those of parameters. Others may be of a format of the program's own.
@@ -117,7 +117,7 @@ fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
     let parameters = sweep.parameters();
     let slip = |variable: &str, name: &str| {
         let near = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
-        (near != name).then(|| format!("{{{name}}} in the variable {variable} is no parameter, and stays as it is; did you mean {{{near}}}?"))
+        (near != name).then(|| format!("{{{name}}} in the variable {variable} is not a parameter and is not substituted; did you mean {{{near}}}?"))
     };
     let each = spec.env.iter().flat_map(|(variable, text)| {
         placeholders(text).filter_map(move |name| slip(variable, name))

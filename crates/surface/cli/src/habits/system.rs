@@ -1,4 +1,4 @@
-//! Where an administrator's command would take the sandbox around its volumes for the machine.
+//! Checks for system administration commands that would mistake the sandbox for the host.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -42,7 +42,7 @@ pub fn refusal(spec: &JobSpec) -> Option<String> {
         .into_iter()
         .find(|(test, list)| words.contains(test) && !is_shown(list))?;
     Some(format!(
-        "a sandbox does not know the machine's accounts, so {test} would match their files: add the volume {list}:{list}:ro"
+        "a sandbox does not have the host's users and groups, so {test} would match their files: add the volume {list}:{list}:ro"
     ))
 }
 
@@ -53,14 +53,14 @@ pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
         let is_named = words.iter().any(|word| Path::new(word).starts_with(path));
         (is_named && OWN.contains(&&**path) && Path::new(at).starts_with(TASK_DIR)).then(|| {
             format!(
-                "{path} in the command may be the sandbox's own: tasks have the machine's as {at}"
+                "{path} in the command may refer to the sandbox's own directory: the host's is mounted at {at}"
             )
         })
     };
     let mut all: Vec<String> = spec.volumes.iter().filter_map(elsewhere).collect();
     if words.contains(&"mountpoint") || words.contains(&"findmnt") {
         all.push(
-            "to a task every volume is a mount point: test for a file on the disk instead"
+            "every volume is a mount point inside a task: test for a file on the disk instead"
                 .to_owned(),
         );
     }
@@ -75,7 +75,7 @@ pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
                 .metadata()
                 .is_ok_and(|file| file.uid().max(file.gid()) > 65_535)
         });
-        all.extend(far.map(|entry| format!("tasks see owners above 65535 as nobody, such as that of {}: --isolation none keeps them", entry.path().display())));
+        all.extend(far.map(|entry| format!("tasks see owner IDs above 65535 as nobody, including the owner of {}: use --isolation none to preserve them", entry.path().display())));
     }
     all
 }

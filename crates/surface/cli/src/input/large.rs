@@ -1,5 +1,5 @@
-//! Standard input that is too large to be sent along, for a run on this machine. Each task and each attempt reads all of it, so it is
-//! copied for as long as the run lasts: a file too, which may be rotated or written meanwhile.
+//! Spools large standard input to disk for a local run, since every attempt reads all of it. Regular files
+//! are copied too, because they may be rotated or modified during the run.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -20,9 +20,9 @@ static HELD: OnceLock<File> = OnceLock::new();
 
 /// Copies it, and answers where to: a path that tells its content from any other. The error follows the words "standard input".
 pub(super) fn spooled(input: impl Read, out: &Out) -> Result<String, String> {
-    let folder = folder().ok_or("cannot be kept: set XDG_STATE_HOME")?;
+    let folder = folder().ok_or("cannot be stored: set XDG_STATE_HOME")?;
     remove_spooled();
-    spool(input, &folder, out).map_err(|e| format!("cannot be kept in {}: {e}", folder.display()))
+    spool(input, &folder, out).map_err(|e| format!("cannot be stored in {}: {e}", folder.display()))
 }
 
 fn folder() -> Option<PathBuf> {
@@ -69,14 +69,14 @@ fn copy(mut input: impl Read, file: &mut File, folder: &Path, out: &Out) -> io::
         size += piece.len() as u64;
         if size > most {
             let why = format!(
-                "it is larger than {}, half of what was free",
+                "it is larger than {}, half of the free disk space",
                 human::size(most)
             );
             return Err(io::Error::other(why));
         }
         if size == TOLD_AT {
             out.note(&format!(
-                "standard input is copied to {}; tasks begin at its end",
+                "copying standard input to {}; tasks start when the input ends",
                 folder.display()
             ));
         }

@@ -1,4 +1,4 @@
-//! Documents as comma-separated values (RFC 4180): a row for each item, and what lies deeper as columns such as `result.accuracy`.
+//! CSV output (RFC 4180): one row per item, with nested fields as columns such as `result.accuracy`.
 
 use std::collections::BTreeSet;
 

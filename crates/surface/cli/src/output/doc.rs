@@ -1,5 +1,4 @@
-//! A document as JSON or YAML, exactly what the server said; characters that could fool a terminal are written as escapes,
-//! which both formats read back as the same characters.
+//! JSON and YAML output of server responses. Characters that are unsafe on a terminal are escaped losslessly.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Numbers, sizes and times as people read them.
+//! Human-readable numbers, sizes and times.
 
 use prism_types::{Millis, TimeMs};
 

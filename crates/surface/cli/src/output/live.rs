@@ -1,4 +1,4 @@
-//! Progress of something that runs: a bar that is redrawn on a terminal, one plain line per change when piped.
+//! Progress display: a redrawn bar on a terminal, or plain lines when piped.
 
 use std::io::Write;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Where everything printed goes through: data to standard output, the rest to standard error.
+//! All CLI output: data goes to standard output and messages to standard error.
 
 pub mod csv;
 pub mod doc;
@@ -23,12 +23,12 @@ pub use table::{Column, Table};
 /// How data is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// Tables for people.
+    /// Human-readable tables.
     #[default]
     Table,
-    /// Exactly what the server said, as JSON.
+    /// The server's response as JSON.
     Json,
-    /// The same as YAML.
+    /// The server's response as YAML.
     Yaml,
     /// JSON with one item per line.
     Ndjson,
@@ -120,7 +120,7 @@ impl Out {
             )
         {
             self.note(&format!(
-                "everybody may read the file that this goes to, and it cannot be closed: {e}"
+                "the output file is accessible to all users, and its permissions cannot be changed: {e}"
             ));
         }
     }

@@ -1,5 +1,5 @@
-//! What one's own program prints, on a terminal: its progress bar moves and its colours are there, as when it is started by hand. All else that a
-//! terminal would obey stays spelled out.
+//! Filters task output for a terminal: colours and progress bars pass through, and other control sequences
+//! are escaped.
 
 use super::text::escape_lines;
 

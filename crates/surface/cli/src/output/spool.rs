@@ -1,4 +1,5 @@
-//! Output that waits on disk until it is known to be that of the last attempt, or until it is its turn.
+//! Buffers output on disk until its attempt is known to be the last, or until earlier tasks have been
+//! printed.
 
 use std::fs::File;
 use std::io::{self, Seek, Write};
@@ -17,7 +18,12 @@ pub fn unnamed_file() -> Result<File, Failure> {
         options.mode(0o600).open(&path)
     });
     let made = made.and_then(|file| std::fs::remove_file(&path).map(|()| file));
-    made.map_err(|e| Failure::file(format!("cannot keep the output in {}: {e}", path.display())))
+    made.map_err(|e| {
+        Failure::file(format!(
+            "cannot buffer the output in {}: {e}",
+            path.display()
+        ))
+    })
 }
 
 /// Adds a piece; an empty one begins another attempt, and the file anew.

@@ -1,4 +1,4 @@
-//! Tables: fitted to the terminal when there is one, whole when piped. Never prints; [`super::Out`] does.
+//! Table layout: fitted to the width of a terminal, complete when piped. [`super::Out`] does the printing.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Text that comes from elsewhere, made safe for a terminal: nothing in it moves the cursor, colours, hides or reorders.
+//! Escapes and wraps untrusted text, so that it cannot move the cursor or colour, hide or reorder terminal
+//! output.
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 

@@ -1,5 +1,5 @@
-//! Numbers as they were written. A JSON value keeps only what fits into 64 bits and drops the 0 of `3.10`; so a number that it would
-//! change travels through it as a marked text, which everything that prints takes for the number.
+//! Preserves the exact spelling of JSON numbers. A number that parsing would alter, such as `3.10` or one
+//! above 64 bits, is carried as a marked string and printed as a number.
 
 use serde_json::{Number, Value};
 

@@ -1,4 +1,5 @@
-//! The folders and variables that make a person's Python, or other tools of theirs, work inside. Nothing that a job file names is run for that.
+//! Finds the directories and variables that a user's Python environment or other tools need in a sandbox.
+//! Never executes anything that a job file names.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -67,7 +68,7 @@ fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
         .cloned()
         .ok_or_else(|| {
             let looked = Vec::from_iter(places.iter().map(|place| place.display().to_string())).join(", ");
-            format!("python: there is no bin/python in {looked}, nor has conda an environment {name}; make one with: python3 -m venv .venv")
+            format!("python: there is no bin/python in {looked}, and conda has no environment {name}; create one with: python3 -m venv .venv")
         })
 }
 
@@ -157,7 +158,8 @@ fn chosen(
     directory: &Path,
     project: Option<&Path>,
 ) -> Result<Option<PathBuf>, String> {
-    const NOT_ON_IMAGE: &str = "python: an environment of this machine does not work on another `image`: leave out one of them";
+    const NOT_ON_IMAGE: &str =
+        "python: a local environment cannot be combined with `image`: remove one of the two";
     let spec = &submission.spec;
     let is_usual = spec.image == ImageRef::Host
         && spec.isolation == IsolationSpec::Sandbox
@@ -229,7 +231,7 @@ pub(super) fn find(
             .canonicalize()
             .ok()
             .filter(|path| path.is_dir())
-            .ok_or_else(|| format!("environments: there is no folder {name}"))?;
+            .ok_or_else(|| format!("environments: there is no directory {name}"))?;
         lists.extend(leading_to(&folder));
         folders.push(folder);
     }

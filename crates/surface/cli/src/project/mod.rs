@@ -1,4 +1,4 @@
-//! A person's project as it is: its folder, its environment, and their way to a server.
+//! Collects a project's directory and environment for upload to a server.
 
 pub mod environment;
 mod outputs;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission, TASK_DIR};
 
-const OWN_PARAMS: &str = "project: each beam gets its point as params.json, in the place of yours: rename that file, or name it in .prismignore if that is what you want";
+const OWN_PARAMS: &str = "project: each beam's parameters are written to params.json, which would replace your file: rename it, or add it to .prismignore";
 
 /// A line for people.
 pub fn note(text: &str) {
@@ -71,7 +71,7 @@ pub fn read(
             .canonicalize()
             .ok()
             .filter(|path| path.is_dir())
-            .ok_or_else(|| format!("project: there is no folder {name}"))
+            .ok_or_else(|| format!("project: there is no directory {name}"))
     };
     let root = submission.local.project.as_ref().map(folder).transpose()?;
     environment::find(submission, directory, root.as_deref())?;
@@ -167,7 +167,7 @@ fn refuse_moved_script(spec: &JobSpec, directory: &Path, root: &Path) -> Result<
             && whole.exists()
         {
             return Err(format!(
-                "project: tasks begin in {}, where the script is {}: run it from there, or name it so in a `command`",
+                "project: tasks start in {}, where the script's path is {}: submit from that directory, or use that path in `command`",
                 root.display(),
                 within.display()
             ));

@@ -1,4 +1,5 @@
-//! What tasks find of their `outputs` when they begin: the folders that scripts expect, without what a run by hand has left there.
+//! Prepares `outputs` directories: tasks get the directories that scripts expect, without files from earlier
+//! manual runs.
 
 use std::path::Path;
 
@@ -57,7 +58,7 @@ pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) 
         }
         if prism_content::entries(&root.join(output)).any(|(name, _)| name.ends_with(".py")) {
             super::note(&format!(
-                "{output} begins empty, without its code: name a pattern in `outputs`, such as {output}/*.pt"
+                "{output} is an output directory, so tasks start without the code in it: use a pattern in `outputs`, such as {output}/*.pt"
             ));
         }
         let pattern = glob::Pattern::new(output).unwrap_or_default();
@@ -68,7 +69,7 @@ pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) 
         };
         if let Some(path) = manifest.files().map(|(_, file)| &file.path).find(is_it) {
             super::note(&format!(
-                "{path} is among the outputs, and each task begins with the one that is here; name it in .prismignore if it is of an earlier run"
+                "{path} matches `outputs`, and each task starts with a copy of it; add it to .prismignore if it is left over from an earlier run"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! What is installed in an environment, and where its editable packages lie.
+//! Lists the packages installed in an environment and locates editable ones.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! From a folder to its manifest. The digests of large folders are remembered, by inode and time of change.
+//! Builds the manifest of a directory. Digests in large directories are cached by inode and ctime.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
@@ -47,7 +47,7 @@ fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<Found> {
         }
         if found.len() > limits::TREE_FILES_MAX {
             return Err(io::Error::other(format!(
-                "it has more than {} files: show data with `volumes`",
+                "it has more than {} files: mount data with `volumes`",
                 limits::TREE_FILES_MAX
             )));
         }
@@ -201,7 +201,7 @@ pub(super) fn project(
             }
             Err(_) if !real.starts_with("/usr") => {
                 outside = Some(format!(
-                    "{path} is a link out of the project, to {}; tasks see that with `volumes: [{path}]`",
+                    "{path} is a link to {}, outside the project; mount it with `volumes: [{path}]`",
                     real.display()
                 ))
             }
@@ -354,7 +354,7 @@ fn check_rules(folder: &Path) -> io::Result<()> {
         .map(|name| folder.join(name));
     match files.find(|file| file.is_file() && fs::read(file).is_ok_and(|text| text.contains(&0))) {
         Some(file) => Err(about(&file)(io::Error::other(
-            "it has text in UTF-16: save it as UTF-8",
+            "it is encoded as UTF-16: save it as UTF-8",
         ))),
         None => Ok(()),
     }

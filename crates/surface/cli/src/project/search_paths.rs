@@ -1,4 +1,4 @@
-//! `PATH`, `PYTHONPATH` and their kin, as tasks need them.
+//! Adapts `PATH`, `PYTHONPATH` and similar variables for tasks.
 
 use std::path::Path;
 

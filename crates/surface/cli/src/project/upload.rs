@@ -1,4 +1,4 @@
-//! Gives a server what it lacks of a submission's folders.
+//! Uploads the files of a submission that the server does not have yet.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -125,7 +125,7 @@ async fn send(
             match files.get(&*sha256) {
                 Some(file) => File::open(Path::new(root).join(&file.path))
                     .and_then(|open| open.read_exact_at(&mut body[at..], offset))
-                    .map_err(|e| Failure::file(format!("cannot send {}: {e}", file.path)))?,
+                    .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
                 None => body[at..].copy_from_slice(&listing[offset as usize..][..length as usize]),
             }
             done += length;
@@ -144,16 +144,16 @@ async fn send(
                 .find(|(sha256, _)| e.message().contains(&format!("sha256:{sha256}")))
             {
                 Some((_, file)) => {
-                    Failure::file(format!("{} changed while it was sent", file.path))
-                        .next("submit it again, or name that file in .prismignore")
+                    Failure::file(format!("{} changed during the upload", file.path))
+                        .next("submit again, or add the file to .prismignore")
                 }
-                None => e.and("the same command goes on where the upload ended"),
+                None => e.and("repeat the command to resume the upload"),
             }
         })?;
-        progress.tell(&format!("sending {root}"), done, total);
+        progress.tell(&format!("uploading {root}"), done, total);
     }
     if total >= 1 << 20 && !server.is_embedded {
-        note(&format!("sent {} of {root}", human::size(total)));
+        note(&format!("uploaded {} from {root}", human::size(total)));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Which changes of a project make another run.
+//! Decides which changes to a project start a new run.
 
 use std::path::Path;
 
@@ -78,7 +78,7 @@ pub fn note_newest(submission: &Submission, why: &str) {
         });
     if let Some((_, file)) = files.max_by_key(|(_, file)| file.modified) {
         super::note(&format!(
-            "the project's newest file is {}; what .prismignore names does not count",
+            "the project's newest file is {}; changes to files listed in .prismignore are ignored",
             file.path
         ));
     }

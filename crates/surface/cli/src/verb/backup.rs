@@ -1,4 +1,4 @@
-//! `backup` and `restore`: the cluster's state as a file.
+//! `backup` and `restore`: save the cluster's state to a file and load it again.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -19,7 +19,7 @@ use crate::server::Server;
 /// Bytes of a backup that are sent at once.
 const PIECE: usize = 4 << 20;
 
-/// Flags of `backup`.
+/// Back up the cluster's state to a file, or verify a backup.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -27,36 +27,36 @@ Examples:
   prismctl backup cluster.prism --passphrase-file key
   prismctl backup --check cluster.prism
 
-The file holds all jobs, sweeps, results, events, namespaces and quotas at one
-moment, while work goes on. It lets nobody in: tokens, members and keys are
-left out. What jobs were given is in it, so keep it as you keep secrets, or
-seal it with a passphrase. --check reads a file to its end, without a server.")]
+A backup is a consistent snapshot of all jobs, sweeps, results, events,
+namespaces and quotas, taken while the cluster runs. It excludes tokens, members
+and keys. It includes job inputs, so store it securely or encrypt it with a
+passphrase. --check verifies a whole file and needs no server.")]
 pub struct BackupArgs {
-    /// The file; made new, readable by its owner only
+    /// Backup file to create, readable only by its owner
     file: PathBuf,
-    /// Check a file that is there instead
+    /// Verify an existing backup instead of creating one
     #[arg(long)]
     pub check: bool,
-    /// File with a passphrase of at least 12 characters, which seals the backup or opens it
+    /// Encrypt or decrypt with the passphrase in this file (at least 12 characters)
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
 
-/// Flags of `restore`.
+/// Restore a backup into a new, empty cluster.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl restore cluster.prism
   prismctl restore cluster.prism --passphrase-file key
 
-The cluster is to be new: one server without jobs, sandboxes, namespaces and
-members. It keeps its own id and tokens. What was finished is there; what was
-under way is tried again; sandboxes that ran are over. If it breaks off, the
-cluster is empty or whole.")]
+The cluster must be new: one server with no jobs, sandboxes, namespaces or
+members. It keeps its own ID and tokens. Finished work is restored, running
+tasks are retried, and sandboxes are not restarted. An interrupted restore
+leaves the cluster either empty or fully restored.")]
 pub struct RestoreArgs {
-    /// The file
+    /// Backup file to restore
     file: PathBuf,
-    /// File with the passphrase, if it is sealed
+    /// File containing the passphrase of an encrypted backup
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
@@ -66,7 +66,10 @@ fn unreadable(path: &Path, why: impl std::fmt::Display) -> Failure {
 }
 
 fn unwritable(path: &Path, why: impl std::fmt::Display) -> Failure {
-    let message = format!("cannot write {}: {why}; no backup was kept", path.display());
+    let message = format!(
+        "cannot write {}: {why}; no backup was saved",
+        path.display()
+    );
     Failure::failed(Fault::Output, message)
 }
 
@@ -94,7 +97,9 @@ fn opened(path: &Path, passphrase: Option<&str>) -> Result<Summary, Failure> {
     checked(file, passphrase).map_err(|e| {
         let failure = unreadable(path, &e);
         match e {
-            BackupError::Sealed => failure.next("give its passphrase: --passphrase-file FILE"),
+            BackupError::Sealed => {
+                failure.next("provide the passphrase with --passphrase-file FILE")
+            }
             _ => failure,
         }
     })
@@ -112,9 +117,9 @@ fn tell(path: &Path, sealed: bool, s: &Summary, out: &Out) -> Result<(), Failure
     if out.format != Format::Table {
         return out.doc(&document(path, sealed, s), Table::fields);
     }
-    let sealed = if sealed { ", sealed" } else { "" };
+    let sealed = if sealed { ", encrypted" } else { "" };
     out.print(&format!(
-        "{}: backup of cluster {} at revision {}\n  made     {} by Prism {}\n  holds    {}, {}{sealed}\n",
+        "{}: backup of cluster {} at revision {}\n  created  {} by Prism {}\n  contains {}, {}{sealed}\n",
         path.display(),
         s.head.cluster,
         s.head.revision,
@@ -166,7 +171,7 @@ impl Sink {
                 let drawn =
                     rustix::rand::getrandom(&mut salt, rustix::rand::GetRandomFlags::empty());
                 if drawn != Ok(salt.len()) {
-                    return Err(io::Error::other("the system gives no random bytes").into());
+                    return Err(io::Error::other("cannot get random bytes from the system").into());
                 }
                 Self::Sealed(Box::new(Sealer::new(file, passphrase, salt)?))
             }
@@ -198,16 +203,16 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &Out) -> Done {
     let path = &args.file;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if path == Path::new("-") {
-        return Err(
-            Failure::usage("a backup goes to a file, where it is read back and checked")
-                .next("prismctl backup FILE, then send that on"),
-        );
+        return Err(Failure::usage(
+            "a backup must be written to a file so that it can be verified",
+        )
+        .next("run prismctl backup FILE, then copy the file"));
     }
     if fs::symlink_metadata(path).is_ok() {
-        let message = format!("{} is there already", path.display());
+        let message = format!("{} already exists", path.display());
         return Err(Failure::file(message)
             .state("nothing was changed")
-            .next("name another file, or move that one away"));
+            .next("choose another name, or move the existing file"));
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut draft = Draft {
@@ -261,8 +266,9 @@ fn give_name(draft: &Path, path: &Path) -> std::io::Result<()> {
 pub async fn restore(args: &RestoreArgs, server: &Server, out: &Out) -> Done {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if args.file.as_os_str() == "-" || fs::metadata(&args.file).is_ok_and(|meta| !meta.is_file()) {
-        let why = "a backup is checked whole before it is sent, which takes a regular file";
-        return Err(unreadable(&args.file, why).next("save it first; into a container: docker cp"));
+        let why = "the backup must be a regular file so that it can be verified before the upload";
+        return Err(unreadable(&args.file, why)
+            .next("save it to a file first; use docker cp to copy it into a container"));
     }
     let summary = opened(&args.file, passphrase.as_deref())?;
     let file = File::open(&args.file).map_err(|e| unreadable(&args.file, e))?;
@@ -293,7 +299,7 @@ fn told(done: &RestoreView, out: &Out) -> Result<(), Failure> {
     }
     let count = |n: Option<u32>| u64::from(n.unwrap_or_default());
     out.print(&format!(
-        "restored the backup of cluster {} at revision {}\n  there    {}, {}\n  again    tasks that were on nodes: {}\n  over     sandboxes that ran: {}\n",
+        "restored the backup of cluster {} at revision {}\n  restored {}, {}\n  requeued tasks that were on nodes: {}\n  ended    sandboxes that were running: {}\n",
         done.cluster.as_deref().unwrap_or("?"),
         done.revision.unwrap_or_default(),
         human::plural(count(done.jobs), "job"),

@@ -1,4 +1,4 @@
-//! `ca`: who belongs to the cluster, and who is kept out.
+//! `ca`: inspect and rotate the certificate authority, and block or unblock members.
 
 use clap::{Args, Subcommand};
 use prism_api::{CaAllow, CaDeny, CaRotate, CaView, Op, RotationView};
@@ -10,36 +10,36 @@ use crate::output::{Column, Format, Out, Table, human};
 use crate::server::{Server, now, typed};
 use crate::verb::issue::{self, IssueArgs};
 
-/// See who belongs to the cluster, and keep somebody out.
+/// Manage the certificate authority and block cluster members.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl ca status
-  prismctl ca deny w7 --why 'stolen'     # within seconds, connected or not
+  prismctl ca deny w7 --why 'stolen'     # takes effect within seconds
   prismctl ca allow w7
   prismctl ca issue ada --role operator --expires-in 30d
-  prismctl ca rotate                     # a new root, while all goes on
-  prismctl ca rotate --finish            # end it; who is missing joins again")]
+  prismctl ca rotate                     # rotate the root without downtime
+  prismctl ca rotate --finish            # finish now; missing nodes must rejoin")]
 pub enum CaCommand {
-    /// Show the cluster's root, its members, and who is kept out
+    /// Show the root certificate, the members and the deny list
     Status,
-    /// Make a certificate that is shown to the API instead of a token
+    /// Issue a client certificate to use instead of an API token
     Issue(IssueArgs),
-    /// Change the cluster's root while everything goes on
+    /// Rotate the root certificate without downtime
     Rotate {
-        /// End it now: whoever has no certificate of the new root joins again
+        /// Finish the rotation now; members without a certificate from the new root must rejoin
         #[arg(long, conflicts_with = "again")]
         finish: bool,
-        /// Begin again with another root: the server that made the new one is lost
+        /// Restart the rotation with another root, if the server that created the new one is lost
         #[arg(long)]
         again: bool,
     },
-    /// Keep a machine or a certificate out; its connections are closed
+    /// Block a node or certificate and close its connections
     Deny {
-        /// Who
+        /// The node or certificate
         #[command(flatten)]
         whom: WhomArgs,
-        /// Why, for those who see the list
+        /// Reason to show in the deny list
         #[arg(
             long,
             value_name = "TEXT",
@@ -47,9 +47,9 @@ pub enum CaCommand {
         )]
         why: String,
     },
-    /// Let it come again
+    /// Unblock a node or certificate
     Allow {
-        /// Who
+        /// The node or certificate
         #[command(flatten)]
         whom: WhomArgs,
     },
@@ -59,7 +59,7 @@ pub enum CaCommand {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 pub struct WhomArgs {
-    /// Name or id of the machine
+    /// Node name or ID
     node: Option<String>,
     /// SHA-256 of the certificate, 64 hex digits
     #[arg(long, value_name = "SHA256")]
@@ -101,13 +101,13 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 super::repin::follow(&rotation, server, out).await;
             }
             out.note(match (finish, by_vault) {
-                (true, _) => "the change of the root is over",
+                (true, _) => "root rotation finished",
                 (false, false) => {
-                    "the root is being changed; see how far it is with: prismctl ca status"
+                    "root rotation started; check progress with: prismctl ca status"
                 }
                 (false, true) => {
-                    "both roots are trusted. When a day has gone by, let Vault sign with the new one: vault write MOUNT/root/replace \
-                     default=next; see how far it is with: prismctl ca status"
+                    "both roots are trusted. After one day, switch Vault to the new one: vault write MOUNT/root/replace \
+                     default=next; check progress with: prismctl ca status"
                 }
             });
         }
@@ -124,11 +124,9 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
             let is_server = peers.any(|peer| peer["name"] == *said || peer["id"] == *said);
             server.ask(Ask::new(Op::CaDeny).json(&body)).await?;
             if is_server {
-                out.note("all that this server has signed is out with it: workers that go OFFLINE now end their work, and come back when they are started with a new join token (--token-file)");
+                out.note("all certificates signed by this server are blocked too: workers that go OFFLINE now stop their work, and must be restarted with a new join token (--token-file)");
             }
-            out.note(&format!(
-                "{said} is kept out. Undo it with: prismctl ca allow"
-            ));
+            out.note(&format!("{said} is blocked. Undo with: prismctl ca allow"));
         }
         CaCommand::Allow { whom } => {
             let said = whom.text().to_owned();
@@ -137,7 +135,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 certificate: whom.certificate,
             };
             server.ask(Ask::new(Op::CaAllow).json(&body)).await?;
-            out.note(&format!("{said} may come again"));
+            out.note(&format!("{said} is unblocked"));
         }
     }
     Ok(Exit::Ok)
@@ -165,11 +163,11 @@ fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> St
         (false, more) => format!("{} and {more} more", names.join(", ")),
     };
     let until = match by_vault {
-        true => "nobody is missing".to_owned(),
+        true => "all members have switched".to_owned(),
         false => format!("{} at the latest", human::moment(rotation.latest)),
     };
     format!(
-        "new root  {}\nchanging  since {} ago, until {until}: {moved} members have certificates of it\nmissing   {waiting}\n",
+        "new root  {}\nchanging  started {} ago, until {until}: {moved} members have certificates from the new root\nmissing   {waiting}\n",
         rotation.root,
         age(rotation.started),
     )
@@ -193,8 +191,8 @@ fn status(answer: &Value, out: &Out) -> Result<(), Failure> {
         out.print(&format!("api       pinned by its own key: {api}\n"))?;
     }
     match &ca.address {
-        Some(address) => out.print(&format!("members   come to {address}\n"))?,
-        None => out.print("members   cannot come: this server was started without --serf\n")?,
+        Some(address) => out.print(&format!("members   join at {address}\n"))?,
+        None => out.print("members   cannot join: this server was started without --serf\n")?,
     }
     if let Some(rotation) = &ca.rotation {
         out.print(&told(rotation, ca.issuer.is_some(), now))?;
@@ -214,7 +212,7 @@ fn status(answer: &Value, out: &Out) -> Result<(), Failure> {
         ]);
     }
     let mut denied = Table::new([
-        ("kept out", Column::Whole),
+        ("blocked", Column::Whole),
         ("since", Column::Right),
         ("why", Column::Cut),
     ]);

@@ -1,4 +1,4 @@
-//! `completion`: the script that a shell reads.
+//! `completion`: print a shell completion script.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -7,7 +7,7 @@ use crate::cli::Cli;
 use crate::exit::{Done, Exit};
 use crate::output::Out;
 
-/// Print the completion script of a shell.
+/// Print a shell completion script.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -15,7 +15,7 @@ Examples:
   prismctl completion zsh  > ~/.zfunc/_prismctl
   prismctl completion fish > ~/.config/fish/completions/prismctl.fish")]
 pub struct CompletionArgs {
-    /// Which shell
+    /// Shell to generate completions for
     shell: Shell,
 }
 

@@ -1,4 +1,4 @@
-//! `context`: which clusters a person knows. Works without a server.
+//! `context`: manage saved cluster connections. Needs no server.
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::exit::{Done, Exit, Failure};
 use crate::output::{Column, Out, Table};
 use crate::settings::Globals;
 
-/// Say which clusters you know and which one is meant.
+/// Manage saved cluster connections and select the current one.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -24,28 +24,28 @@ Examples:
       --cert ada.pem --key ada.key
   prismctl context use lab
 
-`prismd dev` writes a context `dev` by itself.")]
+`prismd dev` creates the context `dev` automatically.")]
 pub enum ContextCommand {
-    /// List them; the current one is marked
+    /// List contexts and mark the current one
     Ls,
-    /// Make one the current one
+    /// Switch to a context
     Use {
-        /// Which
+        /// Context name
         name: Name,
     },
-    /// Forget one; its token stays good
+    /// Remove a context; its token stays valid
     Rm {
-        /// Which
+        /// Context name
         name: Name,
     },
-    /// Add or replace one; its address comes from --api, its token from PRISM_TOKEN or from standard input
+    /// Add or replace a context, using the URL in --api and a token from PRISM_TOKEN or standard input
     Add {
-        /// What to call it
+        /// Context name
         name: Name,
-        /// How its server is known, and what is shown to it
+        /// Server verification and client credentials
         #[command(flatten)]
         shown: ShownArgs,
-        /// Leave the current context as it is
+        /// Do not switch to the new context
         #[arg(long)]
         keep_current: bool,
     },
@@ -54,19 +54,19 @@ pub enum ContextCommand {
 /// For a server with https.
 #[derive(Args, Debug, Default)]
 pub struct ShownArgs {
-    /// SHA-256 of its key or of its root's, as `prismctl ca status` shows it
+    /// SHA-256 pin of the server's key or root key, as shown by `prismctl ca status`
     #[arg(long, value_name = "SHA256", value_parser = pin, conflicts_with = "ca")]
     pin: Option<String>,
-    /// Authorities that it is known by instead (PEM)
+    /// Verify the server with these CA certificates (PEM) instead of a pin
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// File with the token
+    /// Read the token from this file
     #[arg(long, value_name = "FILE", conflicts_with = "cert")]
     token_file: Option<PathBuf>,
-    /// Certificate to show instead of a token (PEM), from `prismctl ca issue`
+    /// Client certificate (PEM) from `prismctl ca issue`, used instead of a token
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// Its key (PEM)
+    /// Private key of the client certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
 }
@@ -104,7 +104,7 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &Out) -> Done {
                     .ok_or_else(|| ContextError::new(format!("there is no context {name}")))
             };
             context::change(&context::path().map_err(usage)?, remove).map_err(usage)?;
-            out.note(&format!("context {name} is forgotten"));
+            out.note(&format!("context {name} is removed"));
         }
         ContextCommand::Add {
             name,
@@ -152,9 +152,12 @@ fn add(
     } else {
         ", and is the current one"
     };
-    out.note(&format!("context {name} is in {}{current}", path.display()));
+    out.note(&format!(
+        "context {name} is saved in {}{current}",
+        path.display()
+    ));
     if tokenless {
-        out.note("it has no token: give one in PRISM_TOKEN or on standard input");
+        out.note("the context has no token: provide one in PRISM_TOKEN or on standard input");
     }
     Ok(())
 }
@@ -175,14 +178,14 @@ fn token() -> Result<Option<String>, Failure> {
 fn token_of(path: &std::path::Path) -> Result<String, Failure> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Failure::file(format!("cannot read {}: {e}", path.display())))?;
-    checked(&text)?.ok_or_else(|| Failure::file(format!("{} holds no token", path.display())))
+    checked(&text)?.ok_or_else(|| Failure::file(format!("{} contains no token", path.display())))
 }
 
 fn checked(text: &str) -> Result<Option<String>, Failure> {
     let text = text.trim().to_owned();
     if text.chars().any(|c| !c.is_ascii_graphic()) {
         return Err(Failure::usage(
-            "what was given as the token is not one: a token is one line of visible ASCII",
+            "invalid token: expected one line of printable ASCII without spaces",
         ));
     }
     Ok(Some(text).filter(|t| !t.is_empty()))

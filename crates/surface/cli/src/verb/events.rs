@@ -1,4 +1,4 @@
-//! `events`: what happened.
+//! `events`: print, follow and verify the event log.
 
 use clap::Args;
 use prism_api::{AuditCheck, EventView, Op, RemovedEvents};
@@ -11,7 +11,7 @@ use crate::output::{Format, Out, Table, doc, human, text};
 use crate::server::{Server, now, typed};
 use prism_client::{Ask, EventsQuery};
 
-/// Print what happened, and go on printing with --follow.
+/// Print or follow the event log.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -21,19 +21,19 @@ Examples:
   prismctl events --kind audit
   prismctl events --verify")]
 pub struct EventsArgs {
-    /// Go on with what happens from now on, until interrupted
+    /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub follow: bool,
-    /// Only events about this id
+    /// Show only events about this ID
     #[arg(long, value_name = "ID")]
     subject: Option<String>,
-    /// Only events of this kind, such as job.completed, or of this family, such as job; audit for administrators
+    /// Filter by kind (job.completed) or family (job); `audit` requires the admin role
     #[arg(long, value_name = "KIND")]
     kind: Option<String>,
-    /// Look through all stored events, whether any audit event was altered or taken out
+    /// Verify that no stored audit event was altered or removed
     #[arg(long, conflicts_with_all = ["follow", "subject", "kind", "since"])]
     verify: bool,
-    /// Only events after this number
+    /// Show only events after this sequence number
     #[arg(long, value_name = "SEQ", default_value_t = 0)]
     since: u64,
 }
@@ -76,11 +76,14 @@ async fn verify(server: &Server, out: &Out) -> Done {
         let mut t = Table::fields();
         let said = |n: Option<u64>| n.map_or_else(|| "none".to_owned(), |n| n.to_string());
         t.row(["audit events", &check.events.to_string()]);
-        t.row(["removed by rule", &said(check.removed.filter(|n| *n > 0))]);
+        t.row([
+            "removed by retention",
+            &said(check.removed.filter(|n| *n > 0)),
+        ]);
         t.row(["first", &said(check.first)]);
         t.row(["last", &said(check.last)]);
         t.row(["head", &check.head]);
-        let whole = "each follows from the one before".to_owned();
+        let whole = "intact".to_owned();
         let broken = check.why.as_ref().map(|why| {
             let at = check.broken_at.unwrap_or_default();
             format!("broken at event {at}: {why}")
@@ -113,7 +116,7 @@ async fn known(args: &EventsArgs, server: &Server, out: &Out) -> Result<(u64, bo
         if let (Ok(removed), None) = (typed::<RemovedEvents>(&answer["removed"]), &cursor) {
             has_gap = args.since > 0;
             out.note(&format!(
-                "events up to number {} are not all there: {} were removed by the rule for keeping, the last at {}",
+                "events up to number {} are incomplete: the retention policy removed {}, the last at {}",
                 removed.last,
                 human::count(removed.count),
                 human::moment(removed.at)

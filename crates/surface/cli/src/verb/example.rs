@@ -1,4 +1,4 @@
-//! `example`: writes an example into a directory of its name, ready to run. Needs no server and no repository.
+//! `example`: write a ready-to-run example into a new directory. Needs no server or checkout.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -13,18 +13,18 @@ use crate::examples::{ALL, Example, is_program};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Column, Format, Out, Table};
 
-/// Write an example into a directory of its name, or list the examples.
+/// Create an example project, or list the examples.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  prismctl example            which there are
-  prismctl example digits     writes ./digits
+  prismctl example            list the examples
+  prismctl example digits     create ./digits
   prismctl run digits/sweep.yaml
 
-Nothing that is there is overwritten. Each has a README.md that says what it
-shows. They use the machine's own Python 3.")]
+Existing files are never overwritten. Each example includes a README.md.
+The examples use this machine's Python 3.")]
 pub struct ExampleArgs {
-    /// Which [default: list them]
+    /// Example to create [default: list the examples]
     name: Option<String>,
 }
 
@@ -37,7 +37,7 @@ pub fn run(args: &ExampleArgs, out: &Out) -> Done {
         let all: Value = ALL.iter().map(listed).collect();
         out.doc(&all, table)?;
         if out.format == Format::Table {
-            out.note("write one into a directory of its name: prismctl example NAME");
+            out.note("create one with: prismctl example NAME");
         }
         return Ok(Exit::Ok);
     };
@@ -76,14 +76,14 @@ fn write(example: &Example, place: &Path) -> Result<(), Failure> {
         Ok(()) => {}
         Err(e) if e.kind() == ErrorKind::AlreadyExists => {
             let why = format!(
-                "{} is here already; nothing was written",
+                "{} already exists; nothing was written",
                 directory.display()
             );
             let run = directory.join(example.run).is_file();
             return Err(Failure::file(why).next(if run {
                 next
             } else {
-                "move it away, or write the example in another directory".to_owned()
+                "move it, or create the example in another directory".to_owned()
             }));
         }
         Err(e) => return Err(refused(&directory, &e)),
@@ -107,7 +107,7 @@ fn write(example: &Example, place: &Path) -> Result<(), Failure> {
 
 fn refused(path: &Path, e: &std::io::Error) -> Failure {
     let why = format!("cannot write {}: {e}; nothing was written", path.display());
-    Failure::file(why).next("cd to a directory that you may write, and repeat it")
+    Failure::file(why).next("change to a writable directory and try again")
 }
 
 fn listed(example: &Example) -> Value {
@@ -147,7 +147,7 @@ mod tests {
         std::fs::create_dir(&own).unwrap();
         std::fs::write(own.join("sweep.yaml"), "mine").unwrap();
         let e = write(&ALL[0], place.path()).unwrap_err();
-        assert!(e.message().contains("is here already"), "{e}");
+        assert!(e.message().contains("already exists"), "{e}");
         assert_eq!(std::fs::read(own.join("sweep.yaml")).unwrap(), b"mine");
         assert_eq!(std::fs::read_dir(&own).unwrap().count(), 1);
     }

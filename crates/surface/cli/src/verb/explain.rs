@@ -1,4 +1,5 @@
-//! `explain`: why a thing is as it is, or what a code means. Codes need no server.
+//! `explain`: describe the state of a job, task, sandbox or node, or print an error page. Error pages need no
+//! server.
 
 use clap::Args;
 use prism_api::{ExplainView, Op};
@@ -13,16 +14,16 @@ use crate::server::{Server, typed};
 use crate::unsent::Origin;
 use prism_client::Ask;
 
-/// Say why a thing is as it is, or what an error code means.
+/// Explain the state of a job, task, sandbox or node, or an error code.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  prismctl explain 01k8z3v6m0000000000000000a      # why does it wait?
-  prismctl explain 01k8z3v6m0000000000000000a.3    # the same for its task 3
+  prismctl explain 01k8z3v6m0000000000000000a      # why is this job waiting?
+  prismctl explain 01k8z3v6m0000000000000000a.3    # explain its task 3
   prismctl explain PRISM-T003                      # what does this code mean?
-  prismctl explain out_of_memory                   # the same by its name")]
+  prismctl explain out_of_memory                   # look up a code by name")]
 pub struct ExplainArgs {
-    /// A job, task (JOB.INDEX), sandbox or node; or a code such as PRISM-T003, or a reason such as out_of_memory
+    /// Job, task (JOB.INDEX), sandbox, node, error code (PRISM-T003) or error name (out_of_memory)
     subject: String,
 }
 
@@ -50,7 +51,7 @@ impl ExplainArgs {
                 .map_or(String::new(), |n| format!("; did you mean {n}?"));
             Err(
                 Failure::usage(format!("there is no code {}{near}", self.subject))
-                    .next("see them all in docs/errors, or name a reason such as out_of_memory"),
+                    .next("see docs/reference/errors.md for all codes, or use a name such as out_of_memory"),
             )
         })
     }
@@ -86,7 +87,7 @@ fn head(e: &ExplainView) -> Table {
 /// What a node says that it lacks for sandboxes.
 pub fn sandbox_failure(node: &prism_api::NodeView) -> Option<String> {
     let lack = node.facts.as_ref()?.sandbox.first()?;
-    Some(format!("node {} says of {lack}", node.name))
+    Some(format!("node {} reports a problem with {lack}", node.name))
 }
 
 /// What the first nodes that cannot take it say of themselves: the scheduler knows only that they cannot.
@@ -144,7 +145,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &Out) -> Done {
     // One line alone is the reason above.
     let said = e.details["tail"].as_array().filter(|said| said.len() > 1);
     for (n, line) in said.into_iter().flatten().enumerate() {
-        let label = if n == 0 { "last said" } else { "" };
+        let label = if n == 0 { "last output" } else { "" };
         t.row([
             label,
             &text::without_tabs(line.as_str().unwrap_or_default()),

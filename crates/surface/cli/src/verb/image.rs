@@ -1,4 +1,4 @@
-//! `image`: root file systems on the nodes.
+//! `image`: manage container images on the nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::output::{Column, Out, Table};
 use crate::server::{Server, typed, typed_all};
 use prism_client::Ask;
 
-/// Load images and see which there are.
+/// Pull, load, list and remove container images.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -21,31 +21,31 @@ Examples:
   prismctl image pull python:3.12-slim
   prismctl image ls
 
-The built-in image `host` is each machine's own /usr, read-only; it is always
-there.")]
+The built-in image `host` is always available. It is the node's own /usr,
+mounted read-only.")]
 pub enum ImageCommand {
-    /// Load an OCI archive or layout directory that lies on the nodes' own disks
+    /// Load an OCI archive or layout directory from the nodes' own disks
     Load {
-        /// Archive or directory; a relative path is taken from here
+        /// Archive or directory; relative paths are resolved from the current directory
         path: PathBuf,
-        /// What to call it [default: as the archive says]
+        /// Image name [default: from the archive]
         #[arg(long)]
         name: Option<String>,
-        /// Only on this node, by name or id [default: on all that are connected]
+        /// Load only on this node, by name or ID [default: all connected nodes]
         #[arg(long)]
         node: Option<String>,
     },
-    /// Get what a name means at its registry now; work pulls what it lacks by itself
+    /// Pull the current version of an image; jobs and sandboxes pull missing images automatically
     Pull {
-        /// Such as python:3.12-slim
+        /// Image reference, such as python:3.12-slim
         name: String,
-        /// Only to this node [default: to all that are connected]
+        /// Pull only on this node [default: all connected nodes]
         #[arg(long)]
         node: Option<String>,
     },
-    /// Remove an image that nothing uses
+    /// Remove an unused image
     Rm {
-        /// Its name
+        /// Image name
         name: String,
     },
     /// List the images and the nodes that have them

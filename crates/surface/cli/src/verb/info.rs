@@ -1,4 +1,4 @@
-//! `info`: the cluster in one look.
+//! `info`: show a summary of the cluster.
 
 use clap::Args;
 use prism_api::{ClusterInfo, Op};
@@ -13,7 +13,7 @@ use prism_client::Ask;
 /// Nodes that do not answer and are named here.
 const MISSING: usize = 8;
 
-/// The cluster in one look.
+/// Show a summary of the cluster.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:

@@ -1,4 +1,4 @@
-//! `ca issue`: a certificate for somebody who uses the API. The key is made here and stays here.
+//! `ca issue`: issue an API client certificate. The private key is generated locally and never sent.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -16,30 +16,30 @@ use crate::output::{Format, Out, Table, human};
 use crate::server::{Server, typed};
 use crate::verb::token::{RoleArg, duration_text, some, words};
 
-/// What the certificate stands for.
+/// Issue a client certificate to use instead of an API token.
 #[derive(Args, Debug)]
 pub struct IssueArgs {
-    /// What it is for; its files are called so
+    /// Certificate name, also used for the output files
     name: Name,
-    /// What it may do
+    /// Role to grant
     #[arg(long, value_enum, default_value = "submitter")]
     role: RoleArg,
-    /// Only in this namespace; may be repeated [default: in all]
+    /// Restrict access to this namespace; may be repeated [default: all]
     #[arg(long = "namespace", value_name = "NAME")]
     namespace: Vec<Name>,
-    /// Only to these things; may be repeated [default: to all]
+    /// Restrict access to this resource type; may be repeated [default: all]
     #[arg(long = "resource", value_name = "RESOURCE", value_parser = words(Noun::ALL))]
     resources: Vec<Noun>,
-    /// Only so; may be repeated [default: in every way of the role]
+    /// Restrict access to this action; may be repeated [default: all that the role allows]
     #[arg(long = "verb", value_name = "VERB", value_parser = words(Verb::ALL))]
     verbs: Vec<Verb>,
-    /// How long it is good, at most 90d
+    /// Validity period, at most 90d
     #[arg(long, value_name = "TIME", value_parser = duration_text, default_value = "30d")]
     expires_in: String,
-    /// It may run jobs with `isolation: none` or `volumes`, and so do all that the account of such a node may
+    /// Allow jobs with `isolation: none` or host `volumes`, which grants the full access of the node's user account
     #[arg(long)]
     allow_plain: bool,
-    /// Where NAME.pem, NAME.key and NAME-ca.pem are written
+    /// Directory for NAME.pem, NAME.key and NAME-ca.pem
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
 }
@@ -62,7 +62,7 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 fn no_key(why: &prism_identity::IdentityError) -> Failure {
-    Failure::failed(Fault::File, format!("no key was made: {why}"))
+    Failure::failed(Fault::File, format!("cannot generate a key: {why}"))
 }
 
 /// Does it.
@@ -74,10 +74,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Fail
     let (certificate, key, authority) = (file(".pem"), file(".key"), file("-ca.pem"));
     for path in [&certificate, &authority] {
         if path.exists() {
-            return Err(Failure::file(format!(
-                "{} is there already",
-                path.display()
-            )));
+            return Err(Failure::file(format!("{} already exists", path.display())));
         }
     }
     let made = Key::generate().map_err(|e| no_key(&e))?;
@@ -110,7 +107,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Fail
         return out.doc(&answer, Table::fields);
     }
     out.print(&format!(
-        "id           {}\nrole         {}\ngood until   {}\ncertificate  {}\nkey          {}\nauthority    {}\n",
+        "id           {}\nrole         {}\nvalid until  {}\ncertificate  {}\nkey          {}\nauthority    {}\n",
         issued.id,
         issued.role,
         human::moment(issued.expires),
@@ -119,7 +116,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Fail
         authority.display(),
     ))?;
     out.note(&format!(
-        "it stands for a token: revoke it with prismctl token revoke {}",
+        "the certificate acts as a token: revoke it with prismctl token revoke {}",
         issued.id
     ));
     Ok(())

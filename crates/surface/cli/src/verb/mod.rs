@@ -1,4 +1,4 @@
-//! One noun per file: its arguments, what it asks the server, how the answer is shown.
+//! The subcommands. Each module holds the arguments, requests and output of one.
 
 pub mod backup;
 pub mod ca;

@@ -1,4 +1,4 @@
-//! `namespace`: what belongs together, and how much of it may be in use at once.
+//! `namespace`: manage namespaces, their quotas and retention policies.
 
 use clap::{Args, Subcommand};
 use prism_api::{NamespaceView, Op, Quota, RetentionChange, RetentionView};
@@ -11,7 +11,7 @@ use crate::listing::{WatchArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
-/// Make namespaces, and say how much of the machines each may use.
+/// Manage namespaces, their quotas and retention.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -21,67 +21,67 @@ Examples:
   prismctl namespace ls
   prismctl namespace rm team")]
 pub enum NamespaceCommand {
-    /// Make one
+    /// Create a namespace
     Create {
-        /// Its name
+        /// Namespace name
         name: Name,
         #[command(flatten)]
-        /// Its quota.
+        /// Quota flags.
         quota: QuotaArgs,
         #[command(flatten)]
-        /// What it keeps.
+        /// Retention flags.
         keep: KeepArgs,
     },
-    /// List them, with what is in use of what
+    /// List namespaces with their usage and quotas
     Ls(WatchArgs),
-    /// Change the quota of one, or what it keeps; what is not said stays as it is
+    /// Change a namespace's quota or retention; omitted settings are unchanged
     Set {
-        /// Its name
+        /// Namespace name
         name: Name,
         #[command(flatten)]
-        /// What changes of its quota.
+        /// Quota flags.
         quota: QuotaArgs,
         #[command(flatten)]
-        /// What it keeps.
+        /// Retention flags.
         keep: KeepArgs,
     },
-    /// Remove one in which nothing lives, with its finished jobs and its snapshots
+    /// Remove a namespace that has no active work, with its finished jobs and snapshots
     Rm {
-        /// Its name
+        /// Namespace name
         name: Name,
     },
 }
 
-/// A quota on the command line; `none` is no limit.
+/// Quota flags; `none` means no limit.
 #[derive(Args, Clone, Debug)]
 pub struct QuotaArgs {
-    /// Processor time that its tasks and sandboxes may be given at once, such as 8 or 500m; `none` for no limit
+    /// Total CPUs for tasks and sandboxes, such as 8 or 500m; `none` for no limit
     #[arg(long, value_name = "CPU", value_parser = limit::<MilliCpu>)]
     cpu: Option<Limit<MilliCpu>>,
-    /// Memory that they may be given at once, such as 16Gi
+    /// Total memory for tasks and sandboxes, such as 16Gi
     #[arg(long, value_name = "SIZE", value_parser = limit::<Bytes>)]
     memory: Option<Limit<Bytes>>,
-    /// Disk that they may be given at once; stopped sandboxes and snapshots count too
+    /// Total disk space, such as 100Gi, including stopped sandboxes and snapshots
     #[arg(long, value_name = "SIZE", value_parser = limit::<Bytes>)]
     disk: Option<Limit<Bytes>>,
-    /// Tasks that may run at once
+    /// Maximum number of running tasks
     #[arg(long, value_name = "N", value_parser = limit::<u32>)]
     instances: Option<Limit<u32>>,
-    /// Sandboxes that may live at once
+    /// Maximum number of active sandboxes
     #[arg(long, value_name = "N", value_parser = limit::<u32>)]
     sandboxes: Option<Limit<u32>>,
 }
 
-/// What a namespace keeps of finished work; `default` is as the cluster has it.
+/// Retention flags; `default` uses the cluster setting.
 #[derive(Args, Clone, Debug)]
 pub struct KeepArgs {
-    /// How long finished jobs, their output, events and unused snapshots stay; a time, `forever` or `default`
+    /// How long to keep finished jobs, their output, events and unused snapshots: a duration, `forever` or `default`
     #[arg(long, value_name = "TIME", value_parser = age)]
     keep: Option<String>,
-    /// How many finished jobs stay; a number, `none` for no limit, or `default`
+    /// How many finished jobs to keep: a number, `none` for no limit, or `default`
     #[arg(long, value_name = "N", value_parser = kept::<u32>)]
     keep_jobs: Option<String>,
-    /// How much of their specs, results and files stays, such as 1Gi
+    /// Maximum total size of finished jobs' specs, results and files, such as 1Gi
     #[arg(long, value_name = "SIZE", value_parser = kept::<Bytes>)]
     keep_size: Option<String>,
 }

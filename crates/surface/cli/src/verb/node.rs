@@ -1,4 +1,4 @@
-//! `node`: the machines.
+//! `node`: inspect, label, cordon, drain and remove nodes.
 
 use std::time::Duration;
 
@@ -17,65 +17,65 @@ use prism_client::Ask;
 /// How often it is looked whether a node is empty.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Look at the machines, and say which take new work.
+/// Inspect, cordon, drain and remove nodes.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl node ls
   prismctl node top --watch
-  prismctl node cordon n2        # what runs there goes on, nothing new comes
+  prismctl node cordon n2        # schedule no new work on n2
   prismctl node drain n2 --deadline 10m
-                                 # empty it: what still runs after 10 minutes
-                                 # is run elsewhere; waits until it is empty
+                                 # wait until n2 is empty; reschedule tasks
+                                 # that are still running after 10 minutes
   prismctl node label n2 zone=b old-
-  prismctl node rm n2            # when nothing runs there any more")]
+  prismctl node rm n2            # remove n2 once it is empty")]
 pub enum NodeCommand {
     /// List the nodes
     Ls(ListArgs),
-    /// Show what each node measures now
+    /// Show the current resource usage of each node
     Top(WatchArgs),
     /// Show one node
     Info {
-        /// Name or id
+        /// Node name or ID
         node: String,
     },
-    /// Empty a node: what runs there may end until a deadline, and is run elsewhere then
+    /// Move all work off a node, letting running tasks finish until a deadline
     #[command(after_help = "\
-Nothing new is placed on the node, and tasks that wait there go elsewhere at
-once. At the deadline tasks that still run are stopped and run elsewhere (that
-uses up none of their retries), and sandboxes end. The command waits until the
-node is empty; Ctrl-C ends the waiting only. Undo: prismctl node uncordon NODE")]
+The node accepts no new work, and its queued tasks are rescheduled immediately.
+At the deadline, sandboxes are stopped and running tasks are rescheduled without
+using up a retry. The command waits until the node is empty. Ctrl-C stops the
+wait but not the drain. Undo with: prismctl node uncordon NODE")]
     Drain {
-        /// Name or id
+        /// Node name or ID
         node: String,
-        /// How long what runs may go on; `none`: until it ends, `0`: not at all
+        /// How long running work may continue; `none` for no limit, `0` to stop it now
         #[arg(long, default_value = "1h", value_name = "DURATION")]
         deadline: String,
-        /// Do not wait until it is empty
+        /// Return without waiting for the node to drain
         #[arg(short, long)]
         detach: bool,
     },
-    /// Place nothing new on a node; what runs there goes on
+    /// Stop scheduling new work on a node; running work continues
     Cordon {
-        /// Name or id
+        /// Node name or ID
         node: String,
     },
-    /// Place work on a node again
+    /// Resume scheduling work on a node
     Uncordon {
-        /// Name or id
+        /// Node name or ID
         node: String,
     },
-    /// Change the labels of a node; they count above those that it gives itself
+    /// Change a node's labels, overriding those in its own configuration
     Label {
-        /// Name or id
+        /// Node name or ID
         node: String,
-        /// KEY=VALUE sets one, KEY- takes one away
+        /// KEY=VALUE sets a label; KEY- removes it
         #[arg(required = true, value_name = "LABEL", value_delimiter = ',', value_parser = label)]
         labels: Vec<(String, Option<String>)>,
     },
-    /// Forget a node that has no work; one that has joined is kept out from then on
+    /// Remove an idle node; a node that joined the cluster is blocked from reconnecting
     Rm {
-        /// Name or id
+        /// Node name or ID
         node: String,
     },
 }
@@ -84,7 +84,7 @@ fn label(text: &str) -> Result<(String, Option<String>), &'static str> {
     match (text.split_once('='), text.strip_suffix('-')) {
         (Some((key, value)), _) => Ok((key.trim().to_owned(), Some(value.trim().to_owned()))),
         (None, Some(key)) => Ok((key.to_owned(), None)),
-        (None, None) => Err("expected KEY=VALUE, or KEY- to take it away"),
+        (None, None) => Err("expected KEY=VALUE, or KEY- to remove a label"),
     }
 }
 
@@ -130,13 +130,13 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
             let answer = server.ask(Ask::new(Op::NodeCordon).at(&*node)).await?;
             changed(&answer, out)?;
             out.note(&format!(
-                "node {node} takes no new work; what runs there goes on. Undo it with: prismctl node uncordon {node}"
+                "node {node} is cordoned; running work continues. Undo with: prismctl node uncordon {node}"
             ));
         }
         NodeCommand::Uncordon { node } => {
             let answer = server.ask(Ask::new(Op::NodeUncordon).at(&*node)).await?;
             changed(&answer, out)?;
-            out.note(&format!("node {node} takes new work"));
+            out.note(&format!("node {node} accepts new work"));
         }
         NodeCommand::Label { node, labels } => {
             let mut body = LabelsBody {
@@ -153,12 +153,12 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
                 .ask(Ask::new(Op::NodeLabel).at(&*node).json(&body))
                 .await?;
             changed(&answer, out)?;
-            out.note(&format!("node {node} has its new labels"));
+            out.note(&format!("updated the labels of node {node}"));
         }
         NodeCommand::Rm { node } => {
             note_kept_on(&node, server, out).await;
             server.ask(Ask::new(Op::NodeRemove).at(&*node)).await?;
-            out.note(&format!("node {node} is forgotten"));
+            out.note(&format!("node {node} is removed"));
         }
     }
     Ok(Exit::Ok)
@@ -181,22 +181,22 @@ async fn drain(
     loop {
         let n: NodeView = typed(&answer)?;
         let Some(drain) = n.drain else {
-            let why = format!("node {node} is not emptied any more: somebody uncordoned it");
+            let why = format!("the drain was cancelled because node {node} was uncordoned");
             return Err(Failure::failed(Fault::Output, why).because(Reason::WrongState, ""));
         };
         if drain.phase == "done" {
             changed(&answer, out)?;
             out.note(&format!(
-                "node {node} is empty and takes nothing new; take it away, or undo it with: prismctl node uncordon {node}"
+                "node {node} is drained and accepts no new work; remove it, or undo with: prismctl node uncordon {node}"
             ));
-            out.note("what its tasks printed goes with it; keep that with: prismctl job logs JOB --out DIR");
+            out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
             note_kept_on(&n.name, server, out).await;
             return Ok(());
         }
         if detach {
             changed(&answer, out)?;
             out.note(&format!(
-                "node {node} is being emptied; see how far with: prismctl node info {node}"
+                "node {node} is draining; check progress with: prismctl node info {node}"
             ));
             return Ok(());
         }
@@ -219,9 +219,9 @@ fn left_on(name: &str, drain: &DrainView, now: TimeMs) -> String {
         ("stopping", _) => format!("{what}, and are being stopped"),
         (_, Some(at)) => {
             let left = human::duration(at.since(now));
-            format!("{what}; they may go on for {left} more")
+            format!("{what}; the deadline is in {left}")
         }
-        (_, None) => format!("{what}; they go on until they end"),
+        (_, None) => format!("{what}; waiting for them to finish"),
     }
 }
 
@@ -375,7 +375,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
             age => format!("{age} ago"),
         }
     });
-    t.row(["heard of", &heard]);
+    t.row(["heartbeat", &heard]);
     if let Some(ms) = n.rtt_ms {
         t.row(["round trip", &rtt(ms)]);
     }
@@ -410,7 +410,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
         t.row([
             "pressure",
             if r.pressure {
-                "yes: takes no new work"
+                "yes: accepts no new work"
             } else {
                 "no"
             },

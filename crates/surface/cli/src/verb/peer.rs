@@ -1,4 +1,4 @@
-//! `peer`: the servers that keep the cluster's state.
+//! `peer`: list and remove the servers that replicate the cluster's state.
 
 use clap::Subcommand;
 use prism_api::{Op, PeerView};
@@ -10,22 +10,22 @@ use crate::listing::{ListArgs, show};
 use crate::output::{Column, Out, Table};
 use crate::server::{Server, typed_all};
 
-/// Look at the servers that keep the cluster's state, and take one out.
+/// List and remove the servers that replicate the cluster's state.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl peer ls
-  prismctl peer rm n3            # for good; it may join again, with nothing
-  prismctl peer key ls           # the keys of the servers' gossip")]
+  prismctl peer rm n3            # n3 can rejoin only with empty state
+  prismctl peer key ls           # list the gossip encryption keys")]
 pub enum PeerCommand {
-    /// List the servers: who leads, who votes, who is behind
+    /// List servers with their role and replication lag
     Ls(ListArgs),
-    /// Take a server out of the cluster for good
+    /// Remove a server from the cluster permanently
     Rm {
-        /// Name, id or number
+        /// Server name, ID or number
         peer: String,
     },
-    /// Look at the keys of the servers' gossip, and replace them
+    /// List and rotate gossip encryption keys
     #[command(subcommand)]
     Key(super::peer_key::KeyCommand),
 }
@@ -60,8 +60,10 @@ pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
         }
         PeerCommand::Rm { peer } => {
             server.ask(Ask::new(Op::PeerRemove).at(&*peer)).await?;
-            out.note(&format!("server {peer} is taken out of the cluster"));
-            out.note("whoever asks its API needs that of another server now: prismctl context use, or context add");
+            out.note(&format!("server {peer} is removed from the cluster"));
+            out.note(
+                "its clients must switch to another server: prismctl context use, or context add",
+            );
         }
         PeerCommand::Key(command) => return super::peer_key::run(command, server, out).await,
     }
@@ -73,7 +75,7 @@ fn note_unreached(peers: &[PeerView], out: &Out) {
     let is_unheard = |p: &&PeerView| !p.leader && !p.voter && p.heard_ms.is_none();
     for peer in peers.iter().filter(is_unheard) {
         if let Some(name) = &peer.name {
-            out.note(&format!("the leader does not reach {name} at {} so far; if it runs, see its --advertise and the firewall", peer.address));
+            out.note(&format!("the leader has not reached {name} at {} yet; if that server is running, check its --advertise address and the firewall", peer.address));
         }
     }
 }

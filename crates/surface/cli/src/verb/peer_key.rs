@@ -1,4 +1,4 @@
-//! `peer key`: the keys that the servers' gossip is sealed with, replaced one step at a time.
+//! `peer key`: rotate the gossip encryption keys one step at a time.
 
 use std::path::PathBuf;
 
@@ -11,31 +11,31 @@ use crate::exit::{Done, Exit, Failure};
 use crate::output::{Column, Format, Out, Table};
 use crate::server::{Server, typed};
 
-/// Look at the keys of the servers' gossip, and replace them.
+/// List and rotate gossip encryption keys.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
-A key is replaced in three steps; each is refused while a server has not
-followed the one before:
-  prismctl peer key install          # all open with it, none seals with it yet
-  prismctl peer key use NEW          # all seal with it
+Rotate a key in three steps. Each step is refused until every server has
+applied the previous one:
+  prismctl peer key install          # all servers can decrypt with it
+  prismctl peer key use NEW          # all servers encrypt with it
   prismctl peer key remove OLD")]
 pub enum KeyCommand {
-    /// List the servers, and which keys each has; the one that it seals with first
+    /// List each server's keys, with the active encryption key first
     Ls,
-    /// Give all servers another key, which seals nothing yet; its name is printed
+    /// Install a new key on all servers without activating it, and print its ID
     Install {
-        /// File with the key as `pk1.KEY.CHECK` [default: a new key is made]
+        /// File containing the key as `pk1.KEY.CHECK` [default: generate a key]
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
     },
-    /// Let all servers seal with a key that all have
+    /// Make all servers encrypt with an installed key
     Use {
-        /// Name of the key, 8 hex digits
+        /// Key ID, 8 hex digits
         key: String,
     },
-    /// Let all servers forget a key that none seals with
+    /// Remove an inactive key from all servers
     Remove {
-        /// Name of the key, 8 hex digits
+        /// Key ID, 8 hex digits
         key: String,
     },
 }
@@ -82,7 +82,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
         }
         KeyCommand::Remove { key } => {
             server.ask(Ask::new(Op::KeyRemove).at(&*key)).await?;
-            out.note(&format!("gossip key {key} is forgotten by all servers"));
+            out.note(&format!("gossip key {key} is removed from all servers"));
         }
     }
     Ok(Exit::Ok)
@@ -103,10 +103,10 @@ fn followed(view: &GossipKeysView, out: &Out) {
         })
         .collect();
     if names.is_empty() {
-        out.note("all servers have followed");
+        out.note("all servers have applied the change");
     } else {
         out.note(&format!(
-            "not yet followed by {}, which does so when it is back",
+            "not yet applied by {}; the change applies on reconnection",
             names.join(", ")
         ));
     }
@@ -119,8 +119,8 @@ fn show(answer: &Value, out: &Out) -> Result<(), Failure> {
     let view: GossipKeysView = typed(answer)?;
     let mut t = Table::new([
         ("server", Column::Cut),
-        ("seals with", Column::Whole),
-        ("opens with", Column::Whole),
+        ("encrypts with", Column::Whole),
+        ("decrypts with", Column::Whole),
     ]);
     for server in view.servers {
         let name = server

@@ -1,4 +1,4 @@
-//! `server recover`: lost quorum. Works on the directory of a stopped server, without any server to ask.
+//! `server recover`: recover from a loss of quorum. Works offline on the data directory of a stopped server.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -11,22 +11,22 @@ use prism_types::TimeMs;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Out, human};
 
-/// Flags of `server recover`.
+/// Recover a cluster from one surviving server after a permanent loss of quorum; works offline.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl server recover --data-dir /var/lib/prism/server
   prismctl server recover --data-dir /var/lib/prism/server --yes
 
-When most servers are lost for good: makes the one whose directory this is the
-only server of its cluster. Without --yes it only shows what would be kept and
-what is left behind. Stop prismd on all servers first. `prismd server recover`
-is the same.")]
+Use this when a majority of servers is permanently lost. The server that owns
+the data directory becomes the cluster's only server. Stop prismd on all servers
+first. Without --yes, the command only shows what would be kept and lost.
+`prismd server recover` is equivalent.")]
 pub struct RecoverArgs {
-    /// The data directory of the server that is left, whose prismd is stopped
+    /// Data directory of the surviving server, which must be stopped
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Do it
+    /// Perform the recovery instead of previewing it
     #[arg(long)]
     yes: bool,
 }
@@ -50,13 +50,13 @@ pub async fn recover(data: &Path, yes: bool, out: &Out) -> Done {
     if !yes || told.is_err() {
         survivor.leave().await;
         told?;
-        out.note("nothing was changed; the same with --yes does it");
+        out.note("nothing was changed; add --yes to perform the recovery");
         return Ok(Exit::Usage);
     }
     survivor.recover().await.map_err(failure)?;
     out.note(&format!(
-        "server {} is the only one of its cluster now; start it as before\n  \
-         then let others join with empty directories: prismctl server join-token --role server",
+        "server {} is now the cluster's only server; start it as before\n  \
+         then add servers with empty data directories: prismctl server join-token --role server",
         survey.name
     ));
     Ok(Exit::Ok)
@@ -103,7 +103,7 @@ fn shown(s: &Survey, now: SystemTime) -> String {
     };
     line("directory", s.data_dir.display().to_string());
     if !s.voter {
-        let what = "no: it was still learning, and may lack much; look for another";
+        let what = "no: this server was still catching up and may lack data; prefer another";
         line("votes", what.to_owned());
     }
     line(
@@ -112,15 +112,12 @@ fn shown(s: &Survey, now: SystemTime) -> String {
     );
     line(
         "committed",
-        format!(
-            "up to {} for certain; what follows is kept as well",
-            s.committed
-        ),
+        format!("at least up to {}; later entries are kept too", s.committed),
     );
     line(
         "keeps",
         format!(
-            "{}, {} of them not over; living sandboxes: {}",
+            "{}, {} of them unfinished; active sandboxes: {}",
             many(s.jobs, "job"),
             s.open,
             s.sandboxes
@@ -128,7 +125,7 @@ fn shown(s: &Survey, now: SystemTime) -> String {
     );
     line(
         "loses",
-        "what the others acknowledged without it after its last entry, if anything".to_owned(),
+        "any writes that other servers acknowledged after this server's last entry".to_owned(),
     );
     for other in &s.others {
         let name = other.name.as_ref().map_or("(no name)", |n| n.as_str());
@@ -142,8 +139,8 @@ fn shown(s: &Survey, now: SystemTime) -> String {
         );
     }
     text.push_str(
-        "Those that are left behind must not run any more: enough of them would go on without it. One that comes\n\
-         back and reaches it ends, and says why; it joins again with an empty directory and a new token.\n",
+        "Keep the other servers stopped: a majority of them could form a separate cluster. One that reconnects\n\
+         to this server exits with an error, and must rejoin with an empty data directory and a new token.\n",
     );
     text
 }
@@ -183,8 +180,8 @@ mod tests {
         for said in [
             "server s3 (number 3) of cluster",
             "last entry    120 of term 4, written 2023-11-14 22:13:20Z",
-            "committed     up to 118 for certain",
-            "keeps         2 jobs, 1 of them not over; living sandboxes: 1",
+            "committed     at least up to 118",
+            "keeps         2 jobs, 1 of them unfinished; active sandboxes: 1",
             "leaves behind s1 (number 1, at 10.0.0.1:4200)",
         ] {
             assert!(text.contains(said), "{said}: {text}");

@@ -1,4 +1,5 @@
-//! Whoever changes the root goes on with the new one: its pin came over a connection that the old one stood behind.
+//! Updates the user's contexts after a root rotation. The new pin is trusted because it arrived over a
+//! connection verified by the old one.
 
 use std::time::Duration;
 
@@ -52,9 +53,9 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) 
     };
     match context::path().and_then(|path| context::change(&path, repin)) {
         Ok(()) => out.note(&format!(
-            "your contexts have the new pin; other people's, and PRISM_PIN, need it too: {new}"
+            "your contexts have the new pin; other users' contexts and PRISM_PIN need it too: {new}"
         )),
-        Err(why) => out.note(&format!("{why}; go on with PRISM_PIN={new}")),
+        Err(why) => out.note(&format!("{why}; continue with PRISM_PIN={new}")),
     }
 }
 

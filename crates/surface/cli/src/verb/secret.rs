@@ -1,4 +1,4 @@
-//! `secret`: values that work gets, and nobody reads back.
+//! `secret`: manage write-only values for jobs and sandboxes.
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::local::Secrets;
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed_all};
 
-/// Keep passwords and keys for work.
+/// Store passwords and keys for jobs and sandboxes.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -22,30 +22,30 @@ Examples:
   printenv API_KEY | prismctl secret set api-key
   prismctl secret set deploy-key --file id_ed25519
 
-A job or sandbox with `secrets: [hf-token]` has it as $HF_TOKEN.")]
+A job or sandbox with `secrets: [hf-token]` receives it as $HF_TOKEN.")]
 pub struct SecretArgs {
     #[command(subcommand)]
     command: SecretCommand,
-    /// Those of runs without a server, even if one is known
+    /// Manage the secrets of local runs, even if a server is configured
     #[arg(long, global = true)]
     pub local: bool,
 }
 
 #[derive(Subcommand, Debug)]
 enum SecretCommand {
-    /// Set one to what standard input has; a terminal does not show it
+    /// Set a secret from standard input; typing is hidden on a terminal
     Set {
-        /// Its name
+        /// Secret name
         name: String,
-        /// Take the value from this file
+        /// Read the value from this file
         #[arg(long, visible_alias = "from-file")]
         file: Option<PathBuf>,
     },
-    /// List them, without their values
+    /// List secrets without their values
     Ls,
-    /// Remove one; what runs keeps its value
+    /// Remove a secret; running work keeps the value
     Rm {
-        /// Its name
+        /// Secret name
         name: String,
     },
 }
@@ -56,7 +56,7 @@ fn typed_unseen() -> io::Result<Vec<u8>> {
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
     tcsetattr(io::stdin(), OptionalActions::Now, &silent)?;
-    crate::project::note("type its value, then Enter:");
+    crate::project::note("type the secret's value and press Enter:");
     let read = io::stdin().read_line(&mut line);
     tcsetattr(io::stdin(), OptionalActions::Flush, &before)?;
     read.map(|_| line.trim_end_matches('\n').into())
@@ -116,7 +116,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
             .map_err(failed)?,
     }
     out.note(&format!(
-        "secret {name} is {done}, for work that begins from now on"
+        "secret {name} is {done}; this applies to work that starts from now on"
     ));
     Ok(Exit::Ok)
 }

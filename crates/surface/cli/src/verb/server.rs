@@ -1,4 +1,4 @@
-//! `server`: who may join the cluster, and what is done when most servers are lost (`recover`).
+//! `server`: join tokens, bootstrap tokens and quorum recovery.
 
 use clap::{Args, Subcommand};
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, Op};
@@ -14,7 +14,7 @@ use crate::listing::{WatchArgs, show};
 use crate::output::{Column, Format, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
-/// Let machines join, and recover when most servers are lost.
+/// Create join tokens, or recover from a loss of quorum.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -23,45 +23,45 @@ Examples:
   prismctl server join-token --role server > token-file
   prismctl server join-token --ls
   prismctl server join-token --revoke 01k8z3v6m0000000000000000a
-  prismctl server bootstrap-token > token-file   # the same for each of them
+  prismctl server bootstrap-token > token-file   # shared by the first servers
   prismctl server recover --data-dir /var/lib/prism/server")]
 pub enum ServerCommand {
-    /// Make a token with which a machine joins; its text is printed once and kept nowhere
+    /// Create a token for joining the cluster; it is shown only once
     JoinToken(JoinTokenArgs),
-    /// Make the token that servers have in common which found a cluster together; needs no server
+    /// Create a shared token for bootstrapping several servers together; needs no server
     BootstrapToken,
-    /// Make the one server that is left the only one, after most were lost for good; needs no server
+    /// Recover a cluster from one surviving server after a permanent loss of quorum; works offline
     Recover(RecoverArgs),
 }
 
 /// The flags that are for a new join token.
 const OF_NEW: [&str; 6] = ["uses", "role", "expires_in", "name", "labels", "from"];
 
-/// Flags of `join-token`.
+/// Create a token for joining the cluster; it is shown only once.
 #[derive(Args, Debug)]
 pub struct JoinTokenArgs {
-    /// How many machines may join with it [default: 1]
+    /// Number of nodes that can join with the token [default: 1]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
-    /// What joins with it: a worker, or another server [default: worker]
+    /// Role of the joining nodes [default: worker]
     #[arg(long, value_name = "ROLE")]
     role: Option<JoinRole>,
-    /// How long it is good, at most 30d [default: 1h]
+    /// Validity period, at most 30d [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     expires_in: Option<String>,
-    /// The only name that may join with it
+    /// Allow only a node with this name to join
     #[arg(long, value_name = "NAME")]
     name: Option<Name>,
-    /// Labels that whoever joins gets, k=v,k=v
+    /// Labels to give joining nodes, as k=v,k=v
     #[arg(long, value_name = "LABELS", value_parser = labels)]
     labels: Option<Labels>,
-    /// Addresses from which it is good, such as 10.0.0.0/8; may be repeated
+    /// Allow joining only from this IP range, such as 10.0.0.0/8; may be repeated
     #[arg(long, value_name = "RANGE")]
     from: Vec<String>,
     /// List the join tokens instead, without their secrets
     #[arg(long, conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
     ls: bool,
-    /// Revoke the join token of this whole id instead
+    /// Revoke the join token with this full ID instead
     #[arg(long, value_name = "ID", conflicts_with_all = OF_NEW)]
     revoke: Option<String>,
 }
@@ -69,9 +69,9 @@ pub struct JoinTokenArgs {
 /// What may join.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum JoinRole {
-    /// Runs work and nothing else
+    /// Only runs work
     Worker,
-    /// Keeps the cluster's state with the others, and runs work
+    /// Replicates the cluster's state and runs work
     Server,
 }
 
@@ -115,7 +115,7 @@ pub async fn run(command: ServerCommand, server: &Server, out: &Out) -> Done {
     if let Some(id) = args.revoke {
         server.ask(Ask::new(Op::JoinTokenRevoke).at(&*id)).await?;
         out.note(&format!(
-            "join token {id} is revoked; who has joined with it stays"
+            "join token {id} is revoked; nodes that already joined are unaffected"
         ));
         return Ok(Exit::Ok);
     }
@@ -152,7 +152,7 @@ pub fn bootstrap_token(out: &Out) -> Done {
         return Ok(Exit::Ok);
     }
     out.note(
-        "the same token for each of them, kept nowhere else; on each:\n  \
+        "this token is shown only once; copy it to each server and run:\n  \
          prismd --bootstrap-expect=N --join=A:4200,B:4200,... --token-file=FILE",
     );
     out.print(&format!("{token}\n"))?;
@@ -168,27 +168,27 @@ fn created(answer: &Value, out: &Out) -> Result<(), Failure> {
     }
     let text = t.token.ok_or_else(|| {
         Failure::defect(format!(
-            "join token {} was made before; its text is shown only once",
+            "join token {} was already created; its secret is shown only once",
             t.id
         ))
         .because(prism_types::Reason::WrongState, "")
         .next(format!(
-            "prismctl server join-token --revoke {}, then make a new one",
+            "prismctl server join-token --revoke {}, then create a new one",
             t.id
         ))
     })?;
     let many = if t.uses == 1 {
-        "one machine".to_owned()
+        "one node".to_owned()
     } else {
-        format!("{} machines", t.uses)
+        format!("{} nodes", t.uses)
     };
     let role = match t.role {
         MemberRole::Worker => "--role=worker ",
         MemberRole::Server => "",
     };
     out.note(&format!(
-        "join token {} lets {many} join until {}; it is shown only this once\n  \
-         on the machine: prismd {role}--join={} --token-file=FILE",
+        "join token {} lets {many} join until {}; it is shown only once\n  \
+         on the new node: prismd {role}--join={} --token-file=FILE",
         t.id,
         human::moment(t.expires),
         t.address
@@ -204,7 +204,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("name", Column::Cut),
         ("from", Column::Cut),
         ("age", Column::Right),
-        ("good until", Column::Whole),
+        ("expires", Column::Whole),
     ]);
     let now = now();
     for token in typed_all::<JoinTokenView>(items)? {

@@ -1,4 +1,4 @@
-//! `volume`: folders that outlive tasks.
+//! `volume`: manage named directories that outlive tasks.
 
 use clap::Subcommand;
 use prism_api::{Op, VolumeCreate, VolumeView};
@@ -11,7 +11,7 @@ use crate::listing::{WatchArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed_all};
 
-/// Make and list the volumes that work asks for by name.
+/// Create, list and remove named volumes.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -20,22 +20,22 @@ Examples:
 
 Work with `volumes: [{name: cache, at: /cache}]` runs on the node that has it.")]
 pub enum VolumeCommand {
-    /// Make a managed volume, or give it another size
+    /// Create or resize a managed volume
     Create {
-        /// Its name
+        /// Volume name
         name: Name,
-        /// What it may hold, such as 20Gi
+        /// Size limit, such as 20Gi
         #[arg(long)]
         size: Bytes,
-        /// On this node [default: the one with most room]
+        /// Create the volume on this node [default: the node with the most free space]
         #[arg(long)]
         node: Option<String>,
     },
-    /// List managed volumes, and the folders that nodes offer
+    /// List managed volumes and the directories that nodes offer
     Ls(WatchArgs),
     /// Remove a managed volume with its files
     Rm {
-        /// Its name
+        /// Volume name
         name: Name,
     },
 }
@@ -93,7 +93,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
     ]);
     for volume in typed_all::<VolumeView>(items)? {
         let kind = match (volume.owner, volume.size) {
-            (Some(owner), _) => format!("goes with {owner}"),
+            (Some(owner), _) => format!("deleted with {owner}"),
             (None, Some(_)) => "kept".to_owned(),
             (None, None) => format!(
                 "offered{}",

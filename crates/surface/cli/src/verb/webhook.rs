@@ -1,4 +1,4 @@
-//! `webhook`: URLs that are told of a namespace's events.
+//! `webhook`: manage URLs that are notified of a namespace's events.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use crate::listing;
 use crate::output::{Column, Format, Out, Table};
 use crate::server::{Server, typed, typed_all};
 
-/// What to do with webhooks.
+/// Notify a URL when work finishes or fails.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -20,32 +20,32 @@ Examples:
   prismctl webhook set alerts https://chat.example/hook --event job.failed
   prismctl webhook test ci")]
 pub enum WebhookCommand {
-    /// Make or replace one; prints the secret that its messages are signed with
+    /// Create or replace a webhook and print its signing secret
     Set {
-        /// Its name
+        /// Webhook name
         name: String,
-        /// Where messages are posted to
+        /// URL to POST events to
         url: String,
-        /// Kinds or families of events [default: the ends of jobs and sweeps, and sandbox.failed]
+        /// Event kinds or families to send [default: finished jobs and sweeps, and sandbox.failed]
         #[arg(long = "event", value_name = "KIND", value_delimiter = ',')]
         events: Option<Vec<String>>,
-        /// Only of work with all of these labels
+        /// Send only events for work that has all these labels
         #[arg(long = "label", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
         labels: Vec<(String, String)>,
-        /// Sign with the secret in this file: whsec_ and 24 to 64 bytes in base 64
+        /// Sign with the secret in this file: whsec_ followed by 24 to 64 bytes in base64
         #[arg(long, value_name = "FILE")]
         secret_file: Option<PathBuf>,
     },
-    /// List them, and how their messages fare
+    /// List webhooks and their delivery status
     Ls,
-    /// Send one a message now
+    /// Send a test message to a webhook
     Test {
-        /// Its name
+        /// Webhook name
         name: String,
     },
-    /// Remove one, with what it was yet to be told
+    /// Remove a webhook and discard its pending messages
     Rm {
-        /// Its name
+        /// Webhook name
         name: String,
     },
 }
@@ -82,7 +82,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
                 .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
             {
                 return Err(Failure::usage(
-                    "a label is given with two values, and all must hold: make a webhook for each",
+                    "a label has two different values, but all labels must match: create one webhook per value",
                 ));
             }
             let body = WebhookBody {
@@ -96,7 +96,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
                 .await?;
             let view: WebhookView = typed(&answer)?;
             out.note(&format!(
-                "webhook {name} is told of {}",
+                "webhook {name} is subscribed to {}",
                 view.events.join(", ")
             ));
             match (out.format, view.secret) {

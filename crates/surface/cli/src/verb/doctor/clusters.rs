@@ -1,4 +1,4 @@
-//! Whether the known clusters answer, and what their nodes on this machine lack.
+//! Checks that each context's server is reachable, and which features its nodes on this machine lack.
 
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ async fn reach(name: String, context: Context) -> Reach {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
             Err(_) if is_former_server(&context) => Err(format!(
-                "this machine is a worker now, and this was its own server: prismctl context rm {name}"
+                "this context points to the server this machine ran before it became a worker: prismctl context rm {name}"
             )),
             Err(e) => Err(match super::service::start_if_stopped(&context.api) {
                 Some(start) if name != context::DEV => format!("its service is stopped: {start}"),
@@ -99,7 +99,7 @@ async fn reach(name: String, context: Context) -> Reach {
                     cautions = info.cautions.unwrap_or_default();
                     Ok(format!("version {}", health.version))
                 }
-                Err(e) => Err(format!("it answers, but: {e}")),
+                Err(e) => Err(format!("reachable, but: {e}")),
             },
         },
     };
@@ -135,7 +135,7 @@ pub async fn lacks_here(client: &Client) -> Vec<String> {
         if let Some(facts) = node.facts.filter(|facts| facts.hostname == host) {
             lacks.extend(facts.sandbox);
             if node.readings.is_some_and(|readings| readings.pressure) {
-                lacks.push(format!("{ROOM}: it begins nothing new while its memory or the disk of its data is nearly full; see: prismctl node top"));
+                lacks.push(format!("{ROOM}: the node starts no new work while its memory or data disk is nearly full; see: prismctl node top"));
             }
         }
     }
@@ -156,7 +156,7 @@ pub fn lost_session() -> Option<Capability> {
         name: "worker-session".to_owned(),
         works: false,
         found: "this machine's worker has no session with a server".to_owned(),
-        lost: format!("this machine's worker gets no work, and keeps trying: {why}"),
+        lost: format!("this machine's worker receives no work and is trying to reconnect: {why}"),
         required: false,
     })
 }
@@ -167,14 +167,14 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
     let mut add = |role: &str, found: String, name: &str, lost: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {
             let when = match name {
-                ROOM => "at once".to_owned(),
-                _ => format!("from a restart of the {role} while nothing runs"),
+                ROOM => "immediately".to_owned(),
+                _ => format!("after you restart the {role} while it is idle"),
             };
             lacks.push(Capability {
                 name: format!("{role}-{name}"),
                 works: false,
                 found,
-                lost: format!("{lost}; what is mended holds {when}"),
+                lost: format!("{lost}; a fix takes effect {when}"),
                 required: name == "sandbox",
             });
         }
@@ -187,7 +187,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
         {
             add(
                 "server",
-                format!("at the server of the context {}", context.name),
+                format!("on the server of context {}", context.name),
                 name,
                 lost,
             );
@@ -198,7 +198,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
         for c in found.iter().filter(|c| !c.works) {
             add(
                 "worker",
-                format!("at the worker of {}", data.display()),
+                format!("on the worker with data in {}", data.display()),
                 &c.name,
                 &format!("{}; {}", c.found, c.lost),
             );

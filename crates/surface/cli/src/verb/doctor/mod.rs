@@ -1,4 +1,4 @@
-//! `doctor`: what this machine can do, found by trying. Works without a server.
+//! `doctor`: probe which features this machine supports. Needs no server.
 
 mod clusters;
 mod service;
@@ -18,15 +18,15 @@ pub use clusters::lacks_here;
 use clusters::{contexts, lost_session, only_of_servers};
 use show::{capability_table, context_table, document, host_table, losses, verdict};
 
-/// Say what this machine can do, what is missing, and what is lost without it.
+/// Check this machine's setup and report missing features.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl doctor
   prismctl doctor -o json
 
-Everything is tried rather than read from version numbers. It ends with 1 when
-something is missing without which no sandbox can run.")]
+Each feature is tested directly, not inferred from version numbers. Exits with
+status 1 if a feature that sandboxes require is missing.")]
 pub struct DoctorArgs {}
 
 /// Where this account's server keeps its data.
@@ -45,7 +45,7 @@ fn on_disk(dir: &Path) -> Option<Capability> {
         Some(Capability {
             name: ON_DISK.to_owned(),
             lost: format!(
-                "{}; a server runs nothing until it can write in its data directory",
+                "{}; a server needs a writable data directory to run work",
                 failed.found
             ),
             ..failed
@@ -75,7 +75,7 @@ fn look(dir: &Path) -> Vec<Capability> {
         match (there, at) {
             (Some(there), Some(at)) if there.works && !all[at].works => {
                 all[at].name = "run-on-disk".to_owned();
-                all[at].lost = "without a server, `prismctl run` has no sandboxes with `resources.disk`; XDG_STATE_HOME, set for that command alone, names another place".to_owned();
+                all[at].lost = "local runs cannot use sandboxes with `resources.disk`; set XDG_STATE_HOME to another directory for `prismctl run` only".to_owned();
                 all.insert(at, there);
             }
             (Some(there), Some(at)) => all[at] = there,
@@ -83,7 +83,7 @@ fn look(dir: &Path) -> Vec<Capability> {
         }
     }
     for check in all.iter_mut().filter(|c| c.name == ON_DISK && !c.works) {
-        check.lost += &format!("; that of this account is {}", server.display());
+        check.lost += &format!("; this account's data directory is {}", server.display());
     }
     all
 }
@@ -101,7 +101,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     let looked = move || [look(&dir), service::troubles()].concat();
     let mut capabilities = tokio::task::spawn_blocking(looked)
         .await
-        .map_err(|e| Failure::defect(format!("the look at this machine broke off: {e}")))?;
+        .map_err(|e| Failure::defect(format!("checking this machine failed: {e}")))?;
     let (contexts, file_trouble) = contexts(globals).await;
     capabilities.extend(only_of_servers(&capabilities, &contexts));
     capabilities.extend(lost_session());
@@ -121,7 +121,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
         out.doc(&document(&host, &capabilities, &contexts), Table::fields)?;
     }
     if prism_sandbox::own_server_ends_at_logout() {
-        out.note("this account's server ends with all its work at the last logout, unless: sudo loginctl enable-linger $(id -un)");
+        out.note("this account's server and its work stop at the last logout; to keep them running: sudo loginctl enable-linger $(id -un)");
     }
     if dirs::state().is_some_and(|state| dirs::is_temporary(&state)) {
         out.note(&dirs::why_temporary());

@@ -1,4 +1,4 @@
-//! Whether systemd's `prismd.service`, of the machine or of this account, should run and does not, and what it said last.
+//! Checks the system and user `prismd.service` units, and reports the last log message of a failing one.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -63,7 +63,7 @@ fn lacking_groups() -> Option<Capability> {
         name: "own-service-groups".to_owned(),
         works: false,
         lost: format!(
-            "{found}, which the account has joined since, so its work is refused their files; this ends that work and gives it them: sudo systemctl restart user@{id}"
+            "{found}, which the account joined later, so tasks cannot access those groups' files; to fix this (stops running work): sudo systemctl restart user@{id}"
         ),
         found,
         required: false,
@@ -78,7 +78,7 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
     let found = match (value("ActiveState=")?, value("NRestarts=")) {
         ("failed", _) => "has failed",
         ("activating", Some("0")) if value("SubState=") != Some("auto-restart") => "is not ready",
-        ("activating", _) => "fails and is started again",
+        ("activating", _) => "keeps failing and restarting",
         ("inactive", _) if scope.is_empty() => return without_disk(name, value("Requires=")?),
         _ => return None,
     };
@@ -98,7 +98,7 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
     let said = match value("Result=") {
         // Its last words are of an earlier start then.
         Some(how @ ("oom-kill" | "signal" | "core-dump")) => format!("; it was killed ({how})"),
-        _ => last.map_or_else(String::new, |line| format!("; it said last: {line}")),
+        _ => last.map_or_else(String::new, |line| format!("; last message: {line}")),
     };
     let journal = match (scope, rustix::process::geteuid().as_raw()) {
         (_, 0) => "journalctl -u prismd".to_owned(),
@@ -129,7 +129,7 @@ fn without_disk(name: &str, requires: &str) -> Option<Capability> {
         works: false,
         found: format!("prismd.service needs {missing}"),
         lost: format!(
-            "prismd.service does not run while the disk of its data is not mounted; see: systemctl status {missing}"
+            "prismd.service cannot start until its data disk is mounted; see: systemctl status {missing}"
         ),
         required: false,
     })

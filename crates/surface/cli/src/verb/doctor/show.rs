@@ -1,4 +1,4 @@
-//! What `doctor` found, as tables and as a document.
+//! Formats the findings of `doctor` as tables or as a document.
 
 use prism_runtime::Capability;
 use serde_json::{Value, json};
@@ -79,14 +79,14 @@ pub fn verdict(all: &[Capability]) -> String {
     let required = all.iter().filter(|c| !c.works && c.required).count();
     let other = all.iter().filter(|c| !c.works && !c.required).count();
     match (required, other) {
-        (0, 0) => "sandboxes run here with everything that isolates them".to_owned(),
+        (0, 0) => "sandboxes run here with full isolation".to_owned(),
         (0, n) => format!(
             "sandboxes run here, without {}",
-            human::plural(n as u64, "thing")
+            human::plural(n as u64, "optional feature")
         ),
         (n, _) => format!(
             "sandboxes cannot run here: {} missing",
-            human::plural(n as u64, "required thing")
+            human::plural(n as u64, "required feature")
         ),
     }
 }
@@ -139,7 +139,7 @@ mod tests {
             losses(&all, None),
             "\nb missing: no b; install it\n\nc degraded: no c; install it\n"
         );
-        assert!(verdict(&all).contains("cannot run here: 1 required thing missing"));
+        assert!(verdict(&all).contains("cannot run here: 1 required feature missing"));
         assert!(verdict(&all[..1]).contains("everything"));
         assert_eq!(document(&host(), &all, &[])["sandboxes"], false);
     }

@@ -1,4 +1,4 @@
-//! `job files` and `sweep files`: what tasks have left, listed or fetched.
+//! `job files` and `sweep files`: list or download the output files of tasks.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,18 +17,18 @@ use crate::server::{Server, typed};
 /// In a folder that was made for fetched files, which is then no part of a project.
 pub const MARK: &str = ".prism-outputs";
 
-/// List the files that tasks have left, or fetch them.
+/// List or download the output files of tasks.
 #[derive(clap::Args, Debug)]
 pub struct FilesArgs {
-    /// Id or name
+    /// Job or sweep ID or name
     pub job: String,
-    /// Fetch them into this folder; of several tasks, into one for each
+    /// Download into this directory, with one subdirectory per task if there are several
     #[arg(short, long)]
     dir: Option<PathBuf>,
-    /// Only those of this task or beam, by its index or name
+    /// Select one task or beam (sweep trial) by index or name
     #[arg(long, visible_alias = "beam", value_name = "N")]
     task: Option<String>,
-    /// Only those of a sweep's best beam
+    /// Select the best beam of a sweep
     #[arg(long, conflicts_with = "task")]
     best: bool,
 }
@@ -86,7 +86,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
     }
     if !job.status.is_final() {
         out.note(&format!(
-            "{} is not over: these are of the tasks that are",
+            "{} has not finished; only files of finished tasks are included",
             job.name
         ));
     }
@@ -94,7 +94,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
     let lacks = |of: &TaskFiles| {
         of.problem
             .clone()
-            .or_else(|| Some(format!("it wrote no {}", of.missing.first()?)))
+            .or_else(|| Some(format!("the task did not write {}", of.missing.first()?)))
     };
     for (task, why) in all
         .iter()
@@ -111,18 +111,19 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         .flat_map(|of| of.files.iter().map(|file| (of.task, file)))
         .collect();
     if files.is_empty() && exit == Exit::Partial {
-        return Err(
-            Failure::defect(format!("the files of {} cannot be had now", job.name))
-                .because(prism_types::Reason::Lost, "")
-                .next("prismctl node ls"),
-        );
+        return Err(Failure::defect(format!(
+            "the files of {} are currently unavailable",
+            job.name
+        ))
+        .because(prism_types::Reason::Lost, "")
+        .next("prismctl node ls"));
     }
     if files.is_empty() && job.counts.failed == 0 {
-        return Err(absent("left no such files"));
+        return Err(absent("no matching output files"));
     }
     if files.is_empty() {
         return Err(absent(
-            "left no such files; those of failed tasks are kept with `outputs: {paths: […], on_failure: true}`",
+            "no matching output files; to keep the files of failed tasks, set `outputs: {paths: […], on_failure: true}`",
         ));
     }
     let Some(dir) = &args.dir else {
@@ -190,7 +191,7 @@ async fn fetch_all(
         && let Some(old) = there.find(|path| path.is_file() && !own.contains(path))
     {
         out.note(&format!(
-            "the folder has files from before, which are not of this fetch, such as {}",
+            "the directory also contains files that are not from this download, such as {}",
             old.display()
         ));
     }
@@ -253,7 +254,7 @@ async fn fetch(
     if !is_right(&partial) {
         fs::remove_file(partial).map_err(&failed)?;
         return Err(failed(io::Error::other(
-            "what came has another digest than what the task wrote",
+            "the downloaded file's digest does not match the task's output",
         )));
     }
     fs::rename(partial, &path).map_err(failed)

@@ -1,4 +1,4 @@
-//! Tasks that completed without a result: in a long list nobody sees them.
+//! Reports tasks that completed without a result, which are easy to miss in a long list.
 
 use serde_json::Value;
 
@@ -35,7 +35,7 @@ impl Gaps {
     pub fn tell(&self, job: &str, out: &Out) {
         // A table has their last lines.
         if self.with == 0 && self.without > 0 && out.format != Format::Table {
-            out.note(&format!("no task has a result, which is a JSON object on standard output; what they did print: prismctl job logs {job} --all"));
+            out.note(&format!("no task has a result (a JSON object on standard output); see their output with: prismctl job logs {job} --all"));
         }
         if let (1.., Some(first)) = (self.with, self.first.first()) {
             let more = if self.without > NAMED as u64 {

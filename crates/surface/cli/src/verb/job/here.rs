@@ -1,4 +1,4 @@
-//! Lists, and verbs about several jobs, where no server is known: what ran and runs on this machine without one.
+//! Lists local runs and applies multi-job subcommands to them when no server is configured.
 
 use prism_api::JobView;
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ async fn show(
     if !run::all(out).await.iter().any(&is_meant) {
         return None;
     }
-    out.note("no server is known or reached; these ran on this machine without one");
+    out.note("no server is configured or reachable; showing local runs");
     if let Some(other) = crate::own_node::unknown_server() {
         out.note(&other);
     }
@@ -93,9 +93,7 @@ pub async fn several(command: &JobCommand, out: &Out) -> Option<Done> {
 }
 
 fn not_here(which: &str) -> Failure {
-    many::not_found(&format!(
-        "{which} among those that ran here without a server"
-    ))
+    many::not_found(&format!("{which} among the local runs"))
 }
 
 /// The last job of this name or id.
@@ -114,7 +112,7 @@ pub(super) async fn find(field: &str, value: &str, out: &Out) -> Result<Vec<JobV
 pub(super) async fn of_group(group: &str, out: &Out) -> Result<Vec<JobView>, Failure> {
     let jobs = find("group", group, out).await?;
     match jobs.is_empty() {
-        true => Err(not_here(&format!("of the group {group}"))),
+        true => Err(not_here(&format!("in group {group}"))),
         false => Ok(jobs),
     }
 }

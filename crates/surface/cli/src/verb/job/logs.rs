@@ -1,4 +1,4 @@
-//! `job logs`: the output of one task as it is, or as it comes.
+//! `job logs`: print or follow the output of a task.
 
 mod absent;
 mod all;
@@ -17,7 +17,7 @@ use crate::exit::{Done, Exit, Failure};
 use crate::output::Out;
 use crate::server::Server;
 
-/// Print the output of one task, or of all.
+/// Print the output of one task or of all tasks.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -27,27 +27,26 @@ Examples:
   prismctl job logs digits --task 3 --stderr --follow
   prismctl job logs digits --task 3 --attempt 1 > first-try.log
 
-On a terminal, control characters in the output are spelled out; piped, it is
-as the task wrote it.")]
+Control characters are escaped on a terminal. Piped output is unchanged.")]
 pub struct LogsArgs {
-    /// Id or name; `NAME.3` is its task 3
+    /// Job ID or name; `NAME.3` selects task 3
     pub(super) job: String,
-    /// Index of the task, or its name [default: the first]
+    /// Task index or name [default: the first task]
     #[arg(long, value_name = "N")]
     task: Option<String>,
-    /// Which attempt, from 1 [default: the last]
+    /// Attempt number, starting at 1 [default: the latest]
     #[arg(long, value_name = "N")]
     attempt: Option<u32>,
-    /// The output of every task, in the order of their numbers
+    /// Print the output of every task, in index order
     #[arg(long, conflicts_with_all = ["task", "attempt"])]
     all: bool,
-    /// The same as files in this folder, one for each task: 0.out, 1.out and so on
+    /// Write each task's output to a file in this directory: 0.out, 1.out and so on
     #[arg(long, value_name = "DIR", conflicts_with_all = ["task", "attempt"])]
     out: Option<PathBuf>,
-    /// Its standard error instead of its standard output
+    /// Print standard error instead of standard output
     #[arg(long)]
     stderr: bool,
-    /// Go on until it ends; one task is followed through all its attempts
+    /// Stream output until the task finishes, including retries
     #[arg(short, long)]
     pub(super) follow: bool,
 }
@@ -91,7 +90,7 @@ async fn note_end(
         .filter(|_| args.attempt.is_none())
     {
         out.note(&format!(
-            "this is attempt {} of task {task}, which is to run again",
+            "this is attempt {} of task {task}, which will be retried",
             it.attempt
         ));
     }
@@ -109,7 +108,7 @@ async fn note_end(
     }
     if args.follow && args.attempt.is_none() && over.attempt > 1 {
         out.note(&format!(
-            "it had {} attempts; without --follow the last is printed alone",
+            "the task had {} attempts; omit --follow to print only the last",
             over.attempt
         ));
     }
@@ -192,7 +191,7 @@ async fn one(
         .filter(|_| is_empty && !args.all && args.out.is_none())
     {
         out.note(&format!(
-            "attempt {attempt} printed nothing there, or its machine was removed since"
+            "attempt {attempt} printed nothing on this stream, or its node has been removed"
         ));
     }
     while let (true, None, Some(last)) = (args.follow, args.attempt, copied.attempt) {
@@ -282,12 +281,12 @@ async fn hint(
         let mut errors = jobs.logs(job, &query).await?;
         if errors.next().await?.is_some() {
             out.note(match bytes {
-                0 => "nothing on standard output, but on standard error: add --stderr",
-                _ => "it also wrote to standard error: add --stderr",
+                0 => "the task wrote only to standard error: add --stderr",
+                _ => "the task also wrote to standard error: add --stderr",
             });
         } else if let (0, None, Some(attempt @ 2..)) = (bytes, args.attempt, errors.attempt()) {
             out.note(&format!(
-                "attempt {attempt} has printed nothing; the one before: --attempt {}",
+                "attempt {attempt} has printed nothing; for the previous one, use --attempt {}",
                 attempt - 1
             ));
         }
@@ -296,7 +295,7 @@ async fn hint(
         let counts = jobs.get(job).await?.counts;
         if counts.total > 1 {
             out.note(&format!(
-                "this is task 0 of {}; another with --task N, every one with --all",
+                "this is task 0 of {}; use --task N for another, or --all for every task",
                 counts.total
             ));
         }
@@ -361,7 +360,7 @@ async fn copy_to(
             // It went with its node, and who follows goes on with the next.
             Err(_) if query.follow && has_later_attempt(&copied, query, open).await => {
                 out.note(
-                    "the rest of this attempt's output cannot be had; the task was begun again",
+                    "the rest of this attempt's output is unavailable; the task was restarted",
                 );
                 copied.is_not_one_attempt = true;
                 return Ok(copied);
@@ -373,7 +372,7 @@ async fn copy_to(
         let mut at = query.offset.unwrap_or(0);
         if let Some(first) = bytes.offset().filter(|first| *first > at) {
             out.note(&format!(
-                "{} bytes before this were dropped: the log has a limit{}",
+                "{} bytes before this were dropped: the log reached its size limit{}",
                 first - at,
                 query
                     .task
@@ -441,7 +440,7 @@ impl MixedAttempts {
     pub fn tell(&self, task: u32, out: &Out) -> bool {
         let is_wrong = self.is_mixed && !out.terminal;
         if is_wrong {
-            out.note(&format!("task {task} was begun again, and the output has lines of both attempts; `prismctl job logs` prints the last alone"));
+            out.note(&format!("task {task} was restarted, so the output mixes both attempts; `prismctl job logs` prints only the last"));
         }
         is_wrong
     }

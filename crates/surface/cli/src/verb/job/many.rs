@@ -1,4 +1,4 @@
-//! `job cancel`, and finding all jobs of a name or group.
+//! `job cancel`, and lookup of all jobs with a given name or group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,18 +20,18 @@ use crate::verb::run::Visit;
 const MOST: u32 = 10_000_000;
 const DEFAULT: &str = "default";
 
-/// Jobs that are to end.
+/// Cancel jobs or individual tasks; completed tasks keep their results.
 #[derive(Args, Debug)]
 pub struct CancelArgs {
-    /// Ids or names; `NAME.3` is its task 3. Of a name the newest is meant
+    /// Job IDs or names; a name selects the newest such job, and `NAME.3` its task 3
     #[arg(required_unless_present = "group", value_name = "JOB")]
     pub(super) jobs: Vec<String>,
     #[command(flatten)]
     only: OnlyTasks,
-    /// All jobs of the name that are not over, not only the newest
+    /// Cancel all active jobs with this name, not only the newest
     #[arg(long, conflicts_with = "tasks")]
     all: bool,
-    /// All jobs of this group that are not over
+    /// Cancel all active jobs in this group
     #[arg(long, value_name = "NAME", conflicts_with = "tasks")]
     pub(super) group: Option<String>,
 }
@@ -123,7 +123,7 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
     named.sort_by_cached_key(|job| std::cmp::Reverse(here::job(job).ok().map(|job| job.id)));
     named.extend(found.iter().map(|job| job.id.to_string()));
     if named.is_empty() {
-        out.note("all of them are over");
+        out.note("all matching jobs have already finished");
     }
     let cancel = async |job: &str| {
         let work = async |on: &Server| cancel_one(job, args, on, out).await.map(|()| Exit::Ok);
@@ -162,7 +162,7 @@ async fn end(jobs: &[JobView], whose: &str, server: &Server, out: &Out) -> Resul
         true => out.doc(&list, crate::output::Table::fields)?,
         false => out.print(&rendered(out, &list, listing)?)?,
     }
-    out.note(&format!("{many} of {whose} cancelled"));
+    out.note(&format!("cancelled {many} with {whose}"));
     Ok(())
 }
 
@@ -173,7 +173,7 @@ async fn end(jobs: &[JobView], whose: &str, server: &Server, out: &Out) -> Resul
 pub async fn of_group(group: &str, server: &Server, open: bool) -> Result<Vec<JobView>, Failure> {
     let found = find("group", group, server, open).await?;
     if found.is_empty() && find("group", group, server, false).await?.is_empty() {
-        return Err(not_found(&format!("of the group {group}")));
+        return Err(not_found(&format!("in group {group}")));
     }
     Ok(found)
 }
@@ -228,7 +228,7 @@ fn of_one_namespace(mut jobs: Vec<JobView>, name: &str) -> Result<Vec<JobView>, 
 
 fn say_which(name: &str, namespaces: &str) -> Failure {
     let why = format!(
-        "{name} has jobs in {namespaces}, and none in the namespace default: say which is meant with --namespace"
+        "{name} has jobs in {namespaces} but none in the default namespace: choose one with --namespace"
     );
     Failure::failed(prism_types::Fault::NotPrism, why).because(Reason::Conflict, "")
 }
@@ -240,12 +240,12 @@ async fn note_others(name: &str, ended: &JobView, server: &Server, out: &Out) {
     if let Some(other) = others.iter().find(|job| job.owner != ended.owner) {
         let [own, others] = [ended, other].map(|job| job.owner.as_deref().unwrap_or("somebody"));
         out.note(&format!(
-            "that was the newest {name}, of {own}; job {} of {others} goes on. If the wrong one was ended: prismctl job retry {}",
+            "cancelled the newest {name}, owned by {own}; job {}, owned by {others}, is still active. To undo: prismctl job retry {}",
             other.id, ended.id
         ));
     } else if !others.is_empty() {
         out.note(&format!(
-            "{} of this name not over; end them all with: prismctl job cancel {name} --all",
+            "{} with this name still active; cancel all with: prismctl job cancel {name} --all",
             human::plural(others.len() as u64, "more job")
         ));
     }
@@ -259,7 +259,7 @@ pub(super) async fn note_not_awaited(name: &str, server: &Server, out: &Out) {
     let others = find("name", name, server, true).await.unwrap_or_default();
     if !others.is_empty() {
         out.note(&format!(
-            "{} of the name {name} not over: a name means its newest, a --group all of its jobs",
+            "{} named {name} still active: a name selects only the newest job; use --group to wait for several",
             human::plural(others.len() as u64, "other job")
         ));
     }

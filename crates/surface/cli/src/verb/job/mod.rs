@@ -1,4 +1,4 @@
-//! `job`: submit, look, wait, results, logs, and what can be done to one.
+//! `job`: subcommand definitions and job tables.
 
 pub mod files;
 mod gaps;
@@ -35,7 +35,8 @@ pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 pub use what::WhatArgs;
 
 /// Told to who gives work a `--timeout`.
-pub const NO_TIME_LIMIT: &str = "--timeout is how long to wait for an answer of the server; the time of a task is limited with --time-limit";
+pub const NO_TIME_LIMIT: &str =
+    "--timeout applies to server requests; use --time-limit to limit a task's run time";
 
 /// The name of a command that is given none.
 pub const UNNAMED: &str = "command";
@@ -48,7 +49,7 @@ pub const WORK_LABEL: &str = "prism-run-work";
 /// The folder of the machine beneath which a run may write, or `nowhere`.
 pub const WRITES_LABEL: &str = "prism-run-writes";
 
-/// Submit jobs, look at them, and get their results.
+/// Submit and manage jobs, and read their results.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -58,9 +59,9 @@ Examples:
   prismctl job results hello -o ndjson
   prismctl job logs hello --task 3 --follow
 
-A job is named by its id, or by its name: then the newest of that name is meant.")]
+Refer to a job by ID or name. A name selects the newest job with that name.")]
 pub enum JobCommand {
-    /// Submit a job file, or one command many times
+    /// Submit a job file, script or command
     Submit(Box<submit::SubmitArgs>),
     /// List jobs, newest first, sweeps included
     Ls {
@@ -71,32 +72,32 @@ pub enum JobCommand {
     },
     /// Show one job
     Get {
-        /// Id or name
+        /// Job ID or name
         job: String,
     },
-    /// Wait until jobs are over, and say how far they are meanwhile
+    /// Wait for jobs to finish, showing progress
     Wait(wait::WaitArgs),
     /// Print the recorded result of each task, by index
     Results(results::ResultsArgs),
-    /// Print the output of one task
+    /// Print the output of one task or of all tasks
     Logs(logs::LogsArgs),
-    /// List the files that tasks have left, or fetch them
+    /// List or download the output files of tasks
     Files(files::FilesArgs),
-    /// End a job, or some of its tasks; what has completed keeps its result
+    /// Cancel jobs or individual tasks; completed tasks keep their results
     Cancel(many::CancelArgs),
-    /// Run the failed and cancelled tasks of a job again, or some of them
+    /// Retry failed and cancelled tasks
     Retry(retry::RetryArgs),
-    /// Place nothing new of a job; what runs goes on
+    /// Stop scheduling a job's tasks; running tasks continue
     Pause {
-        /// Id or name
+        /// Job ID or name
         job: String,
     },
-    /// Go on with a job after a pause
+    /// Resume a paused job
     Resume {
-        /// Id or name
+        /// Job ID or name
         job: String,
     },
-    /// Remove jobs that are over, with their results and output
+    /// Remove finished jobs with their results and output
     Rm(RemoveArgs),
 }
 
@@ -159,10 +160,10 @@ impl JobCommand {
     }
 }
 
-/// Which tasks of a job are meant; all, if none is named.
+/// Selects tasks of a job; all by default.
 #[derive(clap::Args, Debug)]
 struct OnlyTasks {
-    /// Only these tasks, such as 2,5,7-9, or by their names
+    /// Select tasks by index, such as 2,5,7-9, or by name
     #[arg(
         long = "task",
         visible_alias = "tasks",
@@ -188,16 +189,16 @@ fn some(op: Op, job: &str, tasks: &[String]) -> Ask {
 /// Narrows lists of jobs and sweeps.
 #[derive(clap::Args, Debug)]
 pub struct WhichArgs {
-    /// Only those in this state
+    /// Filter by state
     #[arg(long, value_parser = state)]
     state: Option<JobState>,
-    /// Only those with this name
+    /// Filter by name
     #[arg(long)]
     name: Option<String>,
-    /// Only those of this group
+    /// Filter by group
     #[arg(long)]
     group: Option<String>,
-    /// Only those that were submitted with a token of this name or id
+    /// Filter by the name or ID of the submitting token
     #[arg(long, value_name = "TOKEN")]
     owner: Option<String>,
 }
@@ -235,11 +236,11 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         && let Some((job, _)) = named.rsplit_once('.')
         && server.has_job(job).await
     {
-        let text = format!("{named} names a task, and this is for whole jobs");
+        let text = format!("{named} is a task, but this command takes a job");
         return Err(Failure::defect(text)
             .because(prism_types::Reason::NotFound, "")
             .next(format!(
-                "name {job}, or see the task: prismctl explain {named}"
+                "use {job}, or inspect the task: prismctl explain {named}"
             )));
     }
     match command {
@@ -380,7 +381,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     if single == Some(&Value::Bool(true)) {
         t.row([
             "single instance",
-            &format!("a run ends {LEASE_KILL} after its node's last confirmed word; the next begins {LEASE_WAIT} after it at the earliest"),
+            &format!("a run is killed {LEASE_KILL} after its node's last acknowledged heartbeat; the next starts at least {LEASE_WAIT} after that heartbeat"),
         ]);
     }
     if !job.after.is_empty() {

@@ -12,10 +12,10 @@ use crate::verb::run;
 
 const WORDS: (&str, &str) = ("removed", "prismctl job ls");
 
-/// Jobs or sweeps that are to go.
+/// The jobs or sweeps to remove.
 #[derive(Args, Debug)]
 pub struct RemoveArgs {
-    /// Ids or names; of a name the newest is meant
+    /// IDs or names; a name selects the newest match
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
 }

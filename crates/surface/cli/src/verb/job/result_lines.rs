@@ -1,4 +1,4 @@
-//! A job's results line by line, each end of a task once, through broken connections and restarts of the server.
+//! Streams a job's results, reporting each finished attempt once despite reconnects and server restarts.
 
 use std::collections::BTreeSet;
 

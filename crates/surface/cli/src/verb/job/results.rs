@@ -1,4 +1,4 @@
-//! `job results`: one recorded result per task, as they come.
+//! `job results`: print the recorded result of each task.
 
 use clap::Args;
 use prism_api::TaskView;
@@ -22,12 +22,12 @@ Examples:
   prismctl job results digits --state FAILED
   prismctl job results digits --follow -o ndjson")]
 pub struct ResultsArgs {
-    /// Id or name
+    /// Job ID or name
     pub(super) job: String,
-    /// Only tasks in this state, such as FAILED
+    /// Show only tasks in this state, such as FAILED
     #[arg(long)]
     state: Option<String>,
-    /// Go on until the job is over
+    /// Stream results until the job finishes
     #[arg(short, long)]
     pub follow: bool,
 }
@@ -101,11 +101,11 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
         _ => {}
     }
     if had_none && !first && state.is_none() && out.format == Format::Table {
-        out.note("the job was not over when this began: rows may be missing");
+        out.note("the job had not finished when this listing started: rows may be missing");
     }
     gaps.tell(&args.job, out);
     if lacks_lines {
-        out.note(&format!("tasks without a result printed no JSON object; what they did print: prismctl job logs {} --all", args.job));
+        out.note(&format!("tasks without a result printed no JSON object; see their output with: prismctl job logs {} --all", args.job));
     }
     Ok(Exit::Ok)
 }
@@ -125,7 +125,7 @@ async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<u64, Failure
     let from = u64::from(out.format == Format::Table);
     if (from..counts.total).contains(&counts.done()) {
         out.note(&format!(
-            "only {} of {} tasks are over{}",
+            "only {} of {} tasks have finished{}",
             counts.done(),
             counts.total,
             super::or_follow(server)

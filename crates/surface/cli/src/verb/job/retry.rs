@@ -1,4 +1,4 @@
-//! `job retry`.
+//! `job retry`: rerun failed and cancelled tasks, optionally with new limits.
 
 use prism_api::{JobView, Op};
 use prism_client::Ask;
@@ -12,33 +12,33 @@ use crate::output::Out;
 use crate::server::{Server, typed};
 use crate::several;
 
-/// Jobs, or some tasks of each, and the limits that they have from now on.
+/// Retry failed and cancelled tasks.
 #[derive(clap::Args, Debug)]
 pub struct RetryArgs {
-    /// Ids or names; `NAME.3` is its task 3. Of a name the newest is meant
+    /// Job IDs or names; a name selects the newest such job, and `NAME.3` its task 3
     #[arg(required = true, value_name = "JOB")]
     pub(super) jobs: Vec<String>,
     #[command(flatten)]
     only: OnlyTasks,
-    /// With this processor time for each task, such as 2
+    /// New number of CPUs per task, such as 2 or 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
-    /// With this memory, such as 4Gi
+    /// New memory limit per task, such as 4Gi
     #[arg(long)]
     memory: Option<Bytes>,
-    /// With this room on disk
+    /// New disk space per task, such as 10Gi
     #[arg(long)]
     disk: Option<Bytes>,
-    /// With this time for one attempt, or `none`
+    /// New time limit per attempt, such as 5m, or `none`
     #[arg(long, value_name = "TIME")]
     time_limit: Option<String>,
-    /// With so many tasks at once, or `none` for no limit
+    /// New maximum number of concurrent tasks, or `none` for no limit
     #[arg(long, value_name = "N")]
     concurrency: Option<String>,
-    /// With so many more tries for a task that fails
+    /// New number of retries for a failed task
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// With this priority, -100 to 100
+    /// New priority, from -100 to 100
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
 }
@@ -57,15 +57,15 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<
         let job = job.split('.').next().unwrap_or(job);
         if let Some(why) = super::never(&super::id_of(job, server).await?, server).await {
             out.note(&format!(
-                "{why}; to ask for less, first: prismctl job cancel {job}"
+                "{why}; to request less, first run: prismctl job cancel {job}"
             ));
         }
         Ok(())
     };
     // One that runs after another is younger, and would end again at once if that had not been taken up before.
     let jobs = oldest_first(&args.jobs, server).await;
-    several::each(&jobs, ("run again", "prismctl job ls"), out, retry).await?;
-    out.note("they run again with the files that were submitted; for changed ones, submit anew");
+    several::each(&jobs, ("retried", "prismctl job ls"), out, retry).await?;
+    out.note("retries use the originally submitted files; submit a new job to use changed files");
     let _only_a_note = note_followers(&jobs, server, out).await;
     Ok(())
 }
@@ -96,7 +96,7 @@ async fn note_followers(jobs: &[String], server: &Server, out: &Out) -> Result<(
         };
         if job.reason == Some(Reason::DependencyFailed) && before.iter().any(follows) {
             out.note(&format!(
-                "{} was to run afterwards, and stays cancelled until: prismctl job retry {}",
+                "dependent job {} stays cancelled until you run: prismctl job retry {}",
                 job.name, job.id
             ));
             before.push(job);

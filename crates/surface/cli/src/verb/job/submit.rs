@@ -1,4 +1,4 @@
-//! `job submit`: a file, a script, or one command many times.
+//! `job submit`: submit a job file, script or command.
 
 use clap::Args;
 use prism_api::{CandidateView, ExplainView, JobView, Op};
@@ -15,7 +15,7 @@ use crate::server::{Server, typed};
 use crate::spec_file;
 use crate::unsent::Origin;
 
-/// Submit a job file, a script, or one command many times.
+/// Submit a job file, script or command.
 #[derive(Args, Debug)]
 #[command(
     override_usage = "prismctl job submit FILE [OPTIONS]\n       prismctl job submit [OPTIONS] SCRIPT [ARG]...\n       prismctl job submit [--array N] [OPTIONS] -- COMMAND...",
@@ -27,25 +27,26 @@ Examples:
   prismctl job submit --array 100 --cpu 250m -- sh -c 'echo $PRISM_TASK_INDEX'
   seq 10 20 | prismctl job submit --map - --env PORT=80 -- echo {item}
 
-The id of the job is printed on standard output; with --wait, how it ended
-(-o json has its id). Repeating a submission under the same --key is safe."
+Prints the job ID on standard output. With --wait, prints the final status
+instead (-o json includes the ID). It is safe to repeat a submission with the
+same --key."
 )]
 pub struct SubmitArgs {
     #[command(flatten)]
     what: WhatArgs,
-    /// Wait until it is over; the exit code says how it went
+    /// Wait for the job to finish; the exit code reports the outcome
     #[arg(short, long)]
     wait: bool,
-    /// Submitting twice under one key is the same as once
+    /// Idempotency key: submitting again with the same key creates no second job
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
-    /// Begin after this job, or all of this group, completed; `any:JOB`: however it ended; may be repeated
+    /// Start after this job or group completes; `any:JOB` accepts any outcome; may be repeated
     #[arg(long, value_delimiter = ',', value_name = "JOB")]
     after: Vec<String>,
-    /// Higher goes first, from -100 to 100
+    /// Scheduling priority from -100 to 100; higher runs first
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-100..=100))]
     priority: Option<i32>,
-    /// Another job can run after all of one group
+    /// Add the job to a group, which other jobs can wait for with --after
     #[arg(long, value_name = "NAME")]
     group: Option<Name>,
 }
@@ -77,18 +78,18 @@ fn note_over(job: &JobView, has_key: bool, out: &Out) {
     let why = match &job.message {
         _ if !job.status.is_final() => return,
         _ if has_key && job.started.is_some() => format!(
-            "this --key is that of the job of {}, and nothing runs anew",
+            "this --key belongs to the job submitted at {}, so no new job was started",
             human::moment(job.created)
         ),
         Some(message) if has_key => format!(
-            "{message}; this --key means it since {}, and it runs with: prismctl job retry {}",
+            "{message}; this --key has referred to that job since {}; rerun it with: prismctl job retry {}",
             human::moment(job.created),
             job.id
         ),
         Some(message) => message.clone(),
         None => return,
     };
-    out.note(&format!("{} is {} already: {why}", job.name, job.status));
+    out.note(&format!("{} is already {}: {why}", job.name, job.status));
 }
 
 /// Sends a job or sweep; answers what the server says of it.
@@ -134,11 +135,11 @@ pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value,
         }
         Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => {
             let way = if queue {
-                "a new managed volume needs its node now, also with --queue"
+                "a new managed volume needs a suitable node now, even with --queue"
             } else if e.message().contains("has only") {
-                "ask for less, or let it wait for a larger machine with --queue"
+                "request less (`resources`, or --cpu, --memory and --disk), or use --queue to wait for a larger node"
             } else {
-                "--queue lets it wait for another machine; `prismctl run --local` needs no server"
+                "use --queue to wait for a suitable node, or `prismctl run --local` to run without the server"
             };
             Err(e.next(way))
         }
@@ -182,12 +183,12 @@ pub async fn never(id: &str, server: &Server) -> Option<String> {
         reasons.extend(crate::verb::explain::sandbox_failure(&node));
     }
     if reasons.iter().any(|why| why.contains("lacks the image")) {
-        reasons.push("give the image to a machine: prismctl image load FILE".to_owned());
+        reasons.push("load the image on a node: prismctl image load FILE".to_owned());
     }
     let waits = matches!(&*explained.status, "QUEUED" | "PENDING") && !reasons.is_empty();
     waits.then(|| {
         format!(
-            "no machine that is there can run it, so it waits for another: {}",
+            "no current node can run it, so it is waiting for a suitable one: {}",
             reasons.join("; ")
         )
     })
@@ -206,7 +207,9 @@ async fn submitted(answer: &Value, wait: Option<&Origin>, server: &Server, out: 
             e if e.exit() == Exit::Unreachable
                 && e.reason() != Some(prism_types::Reason::Unauthenticated) =>
             {
-                e.next(format!("once the server answers: prismctl job wait {id}"))
+                e.next(format!(
+                    "once the server is reachable: prismctl job wait {id}"
+                ))
             }
             e => e,
         });

@@ -1,4 +1,4 @@
-//! `job wait`: until a job or sweep is over, with its progress meanwhile.
+//! `job wait`: wait for a job or sweep to finish and show its progress.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -28,20 +28,20 @@ const LOOK_MAX: Duration = Duration::from_secs(5);
 const WHY_EVERY: Duration = Duration::from_secs(5);
 const WHY_FIRST: Duration = Duration::from_secs(3);
 
-/// Wait until jobs are over, and say how far they are meanwhile.
+/// Wait for jobs to finish, showing progress.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl job wait nightly
   prismctl job wait load-1 load-2 load-3 --time-limit 2h
 
-It ends as the worst of them ended; with 124 when its time limit passed, which
-leaves the jobs as they are.")]
+The exit code reports the worst outcome among the jobs. If --time-limit expires,
+the exit code is 124 and the jobs keep running.")]
 pub struct WaitArgs {
-    /// Ids or names
+    /// Job IDs or names
     #[arg(required_unless_present = "group", value_name = "JOB")]
     pub jobs: Vec<String>,
-    /// Wait for all jobs of this group; those that are over count too
+    /// Wait for all jobs in this group; jobs that already finished count towards the exit code
     #[arg(long, value_name = "NAME")]
     pub(super) group: Option<String>,
     /// Stop waiting after this time, such as 10m
@@ -80,7 +80,7 @@ pub(super) async fn wait(
     drop(follow);
     if stopped.is_none() {
         out.note(&format!(
-            "no longer waiting; the job goes on: prismctl job wait {id}"
+            "no longer waiting; the job continues: prismctl job wait {id}"
         ));
         return Ok(Exit::Interrupted);
     }
@@ -204,7 +204,9 @@ impl Follow {
             };
             let look = look.map_err(|e| match e.reason() {
                 // With 1 a script would take the job for failed, and submit it once more.
-                Some(Reason::Unauthenticated) => e.ending(Exit::Unreachable).and("the job goes on"),
+                Some(Reason::Unauthenticated) => {
+                    e.ending(Exit::Unreachable).and("the job continues")
+                }
                 _ => e,
             })?;
             let said = look.message.clone().filter(|_| !look.status.is_final());
@@ -255,7 +257,7 @@ impl Follow {
     /// Why nothing runs, if nothing does.
     async fn note(&mut self, server: &Server, id: &str, look: &Look) -> Option<String> {
         if look.paused {
-            return Some(format!("paused; go on with: prismctl job resume {id}"));
+            return Some(format!("paused; resume with: prismctl job resume {id}"));
         }
         let waits = look.counts.running + look.counts.assigned == 0 && !look.status.is_final();
         if !waits {

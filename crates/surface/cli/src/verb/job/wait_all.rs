@@ -1,4 +1,5 @@
-//! `job wait` for several jobs: until all of them are over at the same time, as one may be retried while another is waited for.
+//! `job wait` for several jobs. All must be finished at the same time, because one may be retried while
+//! another is awaited.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -72,7 +73,7 @@ async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &Out) ->
         Duration::from_millis(limit.0).max(FIRST_ANSWER * each)
     });
     let Ok(found) = tokio::time::timeout(limit, waiting.add_all(&args.jobs)).await else {
-        out.note("the time is up, and the server has not answered");
+        out.note("the time limit expired before the server responded");
         return Ok(Exit::Program(TIMED_OUT));
     };
     found?;
@@ -186,7 +187,7 @@ impl Waiting<'_> {
         }
         if failed > 0 {
             self.out.note(&format!(
-                "{} of the group did not complete: prismctl job ls --group {group}",
+                "{} in the group did not complete: prismctl job ls --group {group}",
                 human::plural(failed, "job")
             ));
         }
@@ -206,8 +207,9 @@ impl Waiting<'_> {
         if let Some(exits) = exits {
             return Ok(exits.into_iter().fold(Exit::Ok, worse));
         }
-        self.out
-            .note(&format!("waited for {limit}; what is not over goes on"));
+        self.out.note(&format!(
+            "timed out after {limit}; unfinished jobs continue"
+        ));
         Ok(Exit::Program(TIMED_OUT))
     }
 

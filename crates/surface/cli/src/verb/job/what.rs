@@ -1,4 +1,5 @@
-//! What `run` and `job submit` are given: a job file, or a script or command, and what the flags say of it.
+//! Arguments shared by `run` and `job submit`: builds a submission from a job file, script or command and its
+//! flags.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -17,75 +18,75 @@ use crate::unsent::Origin;
 use crate::verb::sandbox::variable;
 use crate::verb::token::duration_text;
 
-/// What is to run, and how.
+/// The work to run and its settings.
 #[derive(Args, Debug)]
 pub struct WhatArgs {
-    /// Job or sweep file in YAML, JSON or TOML, `-` is standard input; or a script, which is sent along and run
+    /// Job or sweep file (YAML, JSON or TOML; `-` for standard input), or a script to upload and run
     #[arg(required_unless_present = "command")]
     pub file: Option<PathBuf>,
-    /// Arguments of the script; those that begin with `-` come after `--`
+    /// Script arguments; put those that start with `-` after `--`
     #[arg(value_name = "ARG")]
     args: Vec<String>,
-    /// Call it so, instead of as the file says
+    /// Job name; overrides the name in the file
     #[arg(long)]
     name: Option<Name>,
-    /// Run the command or script so many times
+    /// Run the command or script as N tasks [default: 1]
     #[arg(long, value_name = "N", value_parser = array)]
     array: Option<u32>,
-    /// Run the command once for each line of this file, which is `{item}`; `-` is standard input
+    /// Run one task per line of this file (`-` for standard input); `{item}` expands to the line
     #[arg(long, value_name = "FILE", conflicts_with = "array")]
     map: Option<PathBuf>,
-    /// End well when the list to map over is empty, with nothing submitted
+    /// Exit with status 0 and submit nothing if the `--map` input is empty
     #[arg(long)]
     allow_empty: bool,
-    /// Send this file or folder along with the command or script; may be repeated
+    /// Upload this file or directory with the command or script; may be repeated
     #[arg(long = "file", value_name = "PATH")]
     files: Vec<PathBuf>,
-    /// Show this folder or file of the machine to each task, of any size; may be repeated
+    /// Mount this host file or directory in each task, without uploading it; may be repeated
     #[arg(long = "volume", value_name = "PATH[:AT][:ro]")]
     volumes: Vec<String>,
-    /// Give standard input to each task, also where it may be for somebody else, such as a loop around this
+    /// Send standard input to each task, even if another process such as a shell loop shares it
     #[arg(long)]
     stdin: bool,
-    /// Environment of each task, before all that the file says; NAME alone passes ours on; may be repeated
+    /// Set an environment variable, overriding the job file; NAME alone copies your value; may be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
-    /// Run it in a copy of this folder, without what .gitignore names
+    /// Run in a copy of this directory, excluding paths in .gitignore
     #[arg(long, value_name = "DIR")]
     project: Option<String>,
-    /// Python environment, by folder or name, or `none` [default: the active one]
+    /// Python environment, by directory or name, or `none` [default: the active one]
     #[arg(long, value_name = "ENV")]
     python: Option<String>,
-    /// Keep this file, folder or pattern of each task; may be repeated
+    /// Save this file, directory or glob pattern from each task; may be repeated
     #[arg(long, value_name = "PATH")]
     outputs: Vec<String>,
     #[command(flatten)]
     pub attached: crate::attach_args::AttachArgs,
-    /// Root file system of the command
+    /// Container image to run in [default: host]
     #[arg(long)]
     image: Option<String>,
-    /// `none` runs plain processes, which see the machine and its network; a server allows that with --allow-plain
+    /// Isolation mode; `none` exposes the host's files and network, and needs --allow-plain on a server [default: sandbox]
     #[arg(long, value_parser = ["sandbox", "none"])]
     isolation: Option<String>,
-    /// Processor time of each task, such as 500m
+    /// CPUs per task, such as 2 or 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
-    /// Memory of each task, such as 256Mi
+    /// Memory per task, such as 4Gi [default: 256Mi]
     #[arg(long)]
     memory: Option<Bytes>,
-    /// Room on disk for the files of each task, such as 10Gi; without it they take memory
+    /// Disk space per task, such as 10Gi; without it, a task's files count towards its memory
     #[arg(long)]
     disk: Option<Bytes>,
-    /// Longest time of one attempt, such as 5m
+    /// Time limit per attempt, such as 5m
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     time_limit: Option<String>,
-    /// How often a failed task is tried again
+    /// Number of times to retry a failed task
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Most tasks at once
+    /// Maximum number of concurrent tasks
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
-    /// Program and arguments of a job without a file, or a line for the shell in quotes; `{index}` and $PRISM_TASK_INDEX are the task's number
+    /// Program and arguments, or a quoted shell command; `{index}` and $PRISM_TASK_INDEX give the task number
     #[arg(last = true)]
     command: Vec<String>,
 }
@@ -107,10 +108,10 @@ impl WhatArgs {
                 return Ok(None);
             }
             Err(e) if e.message().contains(prism_spec::NO_LINES) => {
-                return Err(e.next("with --allow-empty that is no mistake"));
+                return Err(e.next("use --allow-empty to accept an empty list"));
             }
             Err(e) if e.message().contains("/dev/stdin") => {
-                return Err(e.next("a list comes from standard input with: --map - -- COMMAND"));
+                return Err(e.next("to read the list from standard input, use: --map - -- COMMAND"));
             }
             read => read?,
         };
@@ -179,7 +180,7 @@ impl WhatArgs {
         {
             return match self.stdin {
                 true => Err(Failure::usage(
-                    "standard input is the list already: --stdin needs the list in a file",
+                    "--map - already reads standard input: put the list in a file to use --stdin",
                 )),
                 false => Ok(submission),
             };
@@ -195,7 +196,7 @@ impl WhatArgs {
         if text == "-" || file.exists() || words.len() < 2 && !text.contains(' ') {
             return Ok(());
         }
-        let text = format!("there is no file {text:?}: a command comes after --");
+        let text = format!("there is no file {text:?}: to run a command, put it after --");
         Err(Failure::file(text).next(format!("prismctl run -- {}", words.join(" "))))
     }
 
@@ -216,7 +217,7 @@ impl WhatArgs {
     fn only_of_commands(&self) -> Result<(), Failure> {
         if let Some(field) = self.with_project(Map::new()).keys().next() {
             return Err(Failure::usage(format!(
-                "a job file says `{field}` itself, so there is no flag for that beside it"
+                "this flag cannot be used with a job file: set `{field}` in the file"
             )));
         }
         let given = [
@@ -239,12 +240,12 @@ impl WhatArgs {
             return Ok(());
         };
         let refused = Failure::usage(format!(
-            "{what} cannot be used with a job file, which says it itself as `{field}`"
+            "{what} cannot be used with a job file: set `{field}` in the file"
         ));
         let takes_more = !self.files.is_empty() || !self.volumes.is_empty();
         Err(match &self.file {
             Some(file) if takes_more && !(self.args.is_empty() && self.command.is_empty()) => refused.next(format!(
-                "{} was taken for the job file: --file and --volume take one path each, so repeat them or name the folder",
+                "{} was treated as the job file: --file and --volume take one path each, so repeat them or pass a directory",
                 file.display()
             )),
             _ => refused,
@@ -369,8 +370,7 @@ fn set_env(spec: &mut JobSpec, env: &[(String, String)]) {
 /// When it is no number.
 fn array(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| {
-        "expected a number of tasks, which are numbered from 0; \
-         `--concurrency 2` runs at most 2 at once, and `--map FILE` one for each line of a list, such as numbers of your own"
+        "expected a number of tasks (indexed from 0); use `--concurrency N` to limit concurrent tasks, or `--map FILE` to supply your own values"
             .to_owned()
     })
 }
@@ -418,18 +418,17 @@ fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
             let is_elsewhere = || {
                 if path.canonicalize().ok() == std::env::current_dir().ok() {
                     let text = format!(
-                        "--file {}: this folder is not sent as a whole",
+                        "--file {}: cannot upload the whole current directory",
                         path.display()
                     );
-                    return Failure::usage(text).next(
-                        "name the files and folders in it that tasks need, each with --file",
-                    );
+                    return Failure::usage(text)
+                        .next("use --project ., or pass each file or subdirectory with --file");
                 }
                 let text = format!(
-                    "--file {}: it does not lie beneath this folder",
+                    "--file {}: the path is outside the current directory",
                     path.display()
                 );
-                Failure::usage(text).next("go to a folder above it, and submit from there")
+                Failure::usage(text).next("submit from a directory that contains it")
             };
             beneath_here(path).ok_or_else(is_elsewhere)
         });

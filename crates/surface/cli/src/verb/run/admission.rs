@@ -1,5 +1,5 @@
-//! What a run without a server waits for before its tasks begin: its turn, and memory that other runs have. Its job is there meanwhile, on
-//! a node that offers nothing yet, so that it is listed, waited for and cancelled as any other.
+//! Makes a local run wait for its turn and for memory used by other runs. Meanwhile its job exists on a node
+//! with no capacity, so it can be listed, awaited and cancelled.
 
 use std::time::Duration;
 

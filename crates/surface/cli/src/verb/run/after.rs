@@ -1,4 +1,5 @@
-//! What a run takes from those that it runs `after`: their end, and the best of sweeps. Without a server each has a directory of its own.
+//! Resolves the `after` dependencies of a run: their outcomes and the best results of sweeps. Each local run
+//! has its own directory.
 
 use std::collections::BTreeMap;
 
@@ -199,23 +200,23 @@ fn refusal(named: &str, view: &Value) -> Failure {
     let [id, name, state] = ["id", "name", "status"].map(|f| view[f].as_str().unwrap_or_default());
     let job = match named == name || named == id {
         true => named.to_owned(),
-        false => format!("{name} ({id}) of the group {named}"),
+        false => format!("{name} ({id}) in group {named}"),
     };
     let state = match view[INTERRUPTED].as_str() {
         Some(words) => format!("was interrupted (prismctl run {words})"),
         None if view["reason"] == Reason::DependencyFailed.as_str() => {
-            "was itself refused the last time".to_owned()
+            "was itself blocked by a failed dependency".to_owned()
         }
         None => format!("is {state}"),
     };
     let next = match view["finished"].is_null() {
         true => format!("wait for it first: prismctl job wait {id}"),
         false => format!(
-            "run {name} to its end now, changed or not, and then this; with `after: [{ANYHOW}{named}]` it only has to be over"
+            "run {name} to completion first, or use `after: [{ANYHOW}{named}]` to accept any outcome"
         ),
     };
     Failure::invalid(format!(
-        "it is to run after {job}, which {state}; nothing was started"
+        "this job depends on {job}, which {state}; nothing was started"
     ))
     .because(Reason::DependencyFailed, "")
     .next(next)

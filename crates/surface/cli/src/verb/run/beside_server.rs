@@ -1,4 +1,4 @@
-//! Runs without a server, where one is known that knows nothing of them.
+//! Handles local runs when a server, which has no record of them, is also configured.
 
 use prism_api::Op;
 use prism_client::Ask;
@@ -33,7 +33,10 @@ pub fn note_beside_server(noun: &str, out: &Out) {
         .take(NAMED)
         .collect();
     if !names.is_empty() {
-        out.note(&format!("not listed is what ran or runs here without this server, such as {}: prismctl {noun} get NAME", names.join(", ")));
+        out.note(&format!(
+            "local runs, such as {}, are not shown; to see one, run: prismctl {noun} get NAME",
+            names.join(", ")
+        ));
     }
 }
 
@@ -45,7 +48,9 @@ pub async fn note_later_run(name: &str, server: &Server, out: &Out) {
     let there = server.ask(Ask::new(Op::JobGet).at(name)).await;
     // Ids are in the order of time.
     if there.is_ok_and(|job| job["id"].as_str().is_some_and(|id| *id < *here)) {
-        out.note(&format!("this is the server's job; a later run of {name} was here without it: name that by its id, {here}"));
+        out.note(&format!(
+            "this is the server's job; for the newer local run of {name}, use its ID {here}"
+        ));
     }
 }
 
@@ -57,7 +62,7 @@ fn id_here(name: &str) -> Option<String> {
 pub fn offer_id(failure: Failure, name: Option<&str>) -> Failure {
     match name.and_then(id_here) {
         Some(id) => failure.and(&format!(
-            "a run of that name was here without it: name that by its id, {id}"
+            "for the local run with that name, use its ID {id}"
         )),
         None => failure,
     }
@@ -77,11 +82,11 @@ pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), 
                     job["id"].as_str().unwrap_or_default(),
                 );
                 let text = format!(
-                    "{name} is both a run here and a job of the server; nothing was changed"
+                    "{name} is both a local run and a job on the server; nothing was changed"
                 );
                 return Err(Failure::defect(text)
                     .because(Reason::Conflict, "")
-                    .next(format!("name it by its id: {here} here, {there} there")));
+                    .next(format!("use an ID: {here} (local) or {there} (server)")));
             }
             Err(e) if e.reason() != Some(Reason::NotFound) => return Err(offer_id(e, Some(name))),
             _ => {}

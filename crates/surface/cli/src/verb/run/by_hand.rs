@@ -1,4 +1,4 @@
-//! A script or command that runs once: what it prints is printed as it comes, as when it is started by hand.
+//! Streams the output of a single-task script or command, as if it were run directly.
 
 use std::io::{Seek, Write};
 

@@ -1,5 +1,5 @@
-//! Which directory a run takes. It is that of the last run of the same content; where somebody reads that, or `--new` is to run beside it,
-//! another one with the same beginning of its name.
+//! Chooses the directory of a local run: that of the last run with the same content, or a sibling with the
+//! same prefix if that one is in use.
 
 use std::fs::{File, TryLockError};
 use std::time::Duration;
@@ -121,7 +121,7 @@ impl Home {
                 let pid = self
                     .holder()
                     .map_or(String::new(), |pid| format!(" (pid {pid})"));
-                out.note(&format!("it waits for a command that reads its last run{pid}; --new starts anew beside that"));
+                out.note(&format!("waiting for a command that is reading the previous run{pid}; use --new to start a separate run"));
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -1,4 +1,4 @@
-//! Starts a run or finds the one to go on with, and waits for its end.
+//! Starts or resumes a run and waits for it to finish.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -82,7 +82,7 @@ impl Drive<'_> {
             |run: &&JobView| !run.status.is_final() && Some(run.id) != last.map(|last| last.id);
         if let Some(JobView { id, .. }) = runs.iter().find(is_left).filter(|_| !alone && !new) {
             self.out.note(&format!(
-                "an earlier run of this is not over: prismctl job wait {id}, or job cancel"
+                "an earlier run is still active: prismctl job wait {id}, or job cancel"
             ));
         }
         if !starts_anew {
@@ -95,7 +95,7 @@ impl Drive<'_> {
                 }
                 let done = human::count(run.counts.done());
                 self.out.note(&format!(
-                    "going on with {} {}: {done} of {} are done",
+                    "resuming {} {}: {done} of {} are done",
                     self.noun(),
                     run.id,
                     human::count(run.counts.total)
@@ -105,7 +105,7 @@ impl Drive<'_> {
                     .as_ref()
                     .filter(|_| !alone && !(self.unseen)(&run.id.to_string()))
                 {
-                    self.out.note(&format!("it was begun elsewhere, by {owner}, who may end it; --new starts one of your own"));
+                    self.out.note(&format!("this run was started elsewhere by {owner}, who can cancel it; use --new to start your own"));
                 }
                 return Ok(run.id.to_string());
             }
@@ -153,11 +153,11 @@ impl Drive<'_> {
         let is_outdated = self.is_outdated(run);
         if is_outdated && run.status != JobState::Completed {
             let why = match self.has_other_image(run) {
-                true => "its image has changed",
-                false => "what it runs after has run again",
+                true => "the image has changed",
+                false => "a dependency has run again",
             };
             self.out.note(&format!(
-                "starting anew: {why} since {} {}",
+                "starting a new run: {why} since {} {}",
                 self.noun(),
                 run.id
             ));
@@ -180,7 +180,7 @@ impl Drive<'_> {
         let later = overtaken::by(run, spec, &others);
         if let Some(later) = later {
             self.out.note(&format!(
-                "starting anew: {} has run since job {}, as job {}",
+                "starting a new run: {} has run since job {}, as job {}",
                 spec.name, run.id, later.id
             ));
         }
@@ -201,17 +201,17 @@ impl Drive<'_> {
         };
         let id = last.id.to_string();
         if !alone && !last.status.is_final() {
-            let text = format!("job {id} is this file with other limits, and is not over");
+            let text = format!("job {id} is still running this file with different limits");
             // Where all is well with it, two may be wanted side by side.
             if last.counts.failed == 0 && !last.labels.contains_key(prism_spec::REVISION_LABEL) {
                 self.out
-                    .note(&format!("{text}; end it with: prismctl job cancel {id}"));
+                    .note(&format!("{text}; cancel it with: prismctl job cancel {id}"));
                 return Ok(None);
             }
             return Err(Failure::defect(text)
                 .because(Reason::WrongState, "")
                 .next(format!(
-                    "prismctl job cancel {id}, and this again: what completed stays; or --new"
+                    "run prismctl job cancel {id} and repeat this command to keep completed tasks, or use --new"
                 )));
         }
         if !limits::is_partial(&last) || self.note_overtaken(&last, alone).await? {
@@ -242,7 +242,7 @@ impl Drive<'_> {
             match self.extend(other, alone).await {
                 Ok(()) => return Ok(other.id.to_string()),
                 Err(e) if e.reason() == Some(Reason::WrongState) => {
-                    return Err(e.next("repeat it then, or start anew with --new"));
+                    return Err(e.next("try again later, or start a new run with --new"));
                 }
                 Err(e)
                     if matches!(
@@ -257,7 +257,7 @@ impl Drive<'_> {
         }
         if let Some(why) = refused.first() {
             self.out.note(&format!(
-                "starting anew: {}",
+                "starting a new run: {}",
                 why.message().split("; ").next().unwrap_or_default()
             ));
             crate::project::version::note_newest(self.submission, why.message());
@@ -300,12 +300,11 @@ impl Drive<'_> {
             .ask(ask.json(&crate::project::upload::body(self.server, &self.labelled()).await?))
             .await?;
         let said = crate::verb::sweep::extended(&typed(&answer)?);
-        self.out.note(&format!("{said}; --new starts anew"));
+        self.out.note(&format!("{said}; --new starts a new run"));
         let spec = &self.submission.spec;
         if !spec.volumes.is_empty() || !spec.attached.volumes.is_empty() {
-            self.out.note(
-                "what lies in its volumes was not compared: after a change of data, use --new",
-            );
+            self.out
+                .note("volume contents were not compared: use --new if the data has changed");
         }
         Ok(())
     }
@@ -367,7 +366,7 @@ impl Drive<'_> {
             let unseen = (self.unseen)(&id);
             if unseen {
                 self.out.note(&format!(
-                    "{} {id} completed while nobody watched; --new runs it again",
+                    "{} {id} completed in the background; --new runs it again",
                     self.noun()
                 ));
             }
@@ -376,12 +375,12 @@ impl Drive<'_> {
         // It has nothing to keep, and what it printed then must not be printed again.
         if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
             if last.status == JobState::Failed && (self.unseen)(&id) {
-                self.out.note(&format!("starting anew: job {id} failed while nobody watched; see why: prismctl explain {id}"));
+                self.out.note(&format!("starting a new run: job {id} failed in the background; see why: prismctl explain {id}"));
             }
             return Ok(false);
         }
         if !super::after::has_same_best(self.server, &self.submission.spec, &id).await? {
-            self.out.note("starting anew: the best of what it runs after is not the one that its last run had");
+            self.out.note("starting a new run: the best result of a dependency has changed since the last run");
             return Ok(false);
         }
         let again = last.counts.total - last.counts.completed;
@@ -394,19 +393,20 @@ impl Drive<'_> {
                 // Beams that were left out on purpose stay so.
                 let left_out = retried["counts"]["cancelled"].as_u64().unwrap_or(0);
                 self.out.note(&format!(
-                    "running again what did not complete in {} {id}: {} of {}; --new starts anew",
+                    "retrying incomplete tasks of {} {id}: {} of {}; --new starts a new run",
                     self.noun(),
                     human::count(again.saturating_sub(left_out)),
                     human::count(last.counts.total)
                 ));
                 if last.counts.completed > 0 && !self.submission.spec.volumes.is_empty() {
-                    self.out.note("what completed is not run again, even if files in its volumes were changed or removed since");
+                    self.out.note("completed tasks are not rerun, even if files in their volumes have changed or been removed");
                 }
                 Ok(true)
             }
             // Nothing of it can run again.
             Err(e) if e.reason().is_some() => {
-                self.out.note(&format!("starting anew: {}", e.message()));
+                self.out
+                    .note(&format!("starting a new run: {}", e.message()));
                 Ok(false)
             }
             Err(e) => Err(e),

@@ -1,4 +1,4 @@
-//! A run without a server whose file has more points or other limits now: it takes over the directory of its earlier run.
+//! Lets a local run reuse an earlier run's directory when its file only adds points or changes limits.
 
 use prism_spec::{JobSpec, Keep, Submission};
 use prism_types::JobState;
@@ -73,7 +73,7 @@ impl Home {
                         && v["counts"]["total"].as_u64().is_some_and(is_alike)
                 })
             {
-                out.note("this differs from the last run of its name, so what completed there runs again too");
+                out.note("this job differs from the last run with its name, so previously completed tasks run again too");
             }
             return Ok(self);
         }
@@ -103,17 +103,20 @@ impl Home {
         };
         let Some(last) = earlier.iter().take(TRIED as usize).find(extends) else {
             if let Some(why) = refused.first() {
-                out.note(&format!("starting anew beside the earlier {name}: {why}"));
+                out.note(&format!(
+                    "starting a new run, separate from the earlier {name}: {why}"
+                ));
                 crate::project::version::note_newest(file, why);
             }
             return Ok(self);
         };
         let lock = last.try_lock()?;
         if lock.is_none() || prism_node::still_runs(&last.data()) {
-            let text =
-                format!("{name} still runs here with a part of these points; nothing was started");
+            let text = format!(
+                "{name} is still running locally with some of these points; nothing was started"
+            );
             let next = format!(
-                "add the others: prismctl sweep extend {name} FILE; or start anew with --new"
+                "add the others: prismctl sweep extend {name} FILE; or start a new run with --new"
             );
             return Err(Failure::failed(prism_types::Fault::DataInUse, text).next(next));
         }

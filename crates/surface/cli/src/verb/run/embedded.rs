@@ -1,4 +1,4 @@
-//! The node that `run` starts in this process when no server is known.
+//! The in-process node that `run` starts when no server is configured.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub async fn start(
     .map_err(|e| {
         let failure =
             Failure::defect(format!("cannot start a node on this machine: {e}")).code(e.code());
-        failure.next("prismctl doctor says what this machine lacks")
+        failure.next("check this machine's setup: prismctl doctor")
     })?;
     let Some(submission) = submission else {
         let runs_plain = embedded.plain == PlainInstead::All;
@@ -65,21 +65,21 @@ pub async fn start(
     let job = &submission.spec;
     if let Some(volume) = job.volumes.iter().find(|volume| volume.path == TASK_DIR) {
         out.note(&format!(
-            "tasks see this machine's {TASK_DIR} at {}; what they write elsewhere in {TASK_DIR} is their own, and goes with them",
+            "tasks see this machine's {TASK_DIR} at {}; files written elsewhere in {TASK_DIR} are deleted when the task finishes",
             volume.at
         ));
     }
     let without = match embedded.plain {
         _ if job.isolation == IsolationSpec::None => None,
-        PlainInstead::All => Some("no sandbox can be made here"),
+        PlainInstead::All => Some("sandboxes are unavailable on this machine"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
-            "no sandbox with files on disk can be made where runs are kept (XDG_STATE_HOME names another place)",
+            "the run directory does not support disk-backed sandboxes (set XDG_STATE_HOME to move it)",
         ),
         PlainInstead::WithDisk | PlainInstead::None => None,
     };
     if let Some(why) = without {
         out.note(&format!(
-            "{why}, so this runs as plain processes, which may do all that you may; `prismctl doctor` says what would change that"
+            "{why}, so tasks run unsandboxed with your full permissions; run `prismctl doctor` for a fix"
         ));
     }
     if without.is_some() || job.isolation == IsolationSpec::None {
@@ -125,7 +125,7 @@ pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), Failure> {
         return Ok(());
     }
     if task.gpu > has.gpu {
-        return Err(Failure::invalid(format!("resources.gpu: each task asks for {}, and this machine has {}", task.gpu, has.gpu)).next("GPUs are found by /dev/nvidia0… and /dev/kfd, as far as CUDA_VISIBLE_DEVICES leaves them"));
+        return Err(Failure::invalid(format!("resources.gpu: each task requests {}, but this machine has {}", task.gpu, has.gpu)).next("GPUs are detected from /dev/nvidia0… and /dev/kfd, and filtered by CUDA_VISIBLE_DEVICES"));
     }
     let amount = |of: &Resources| {
         let (memory, disk) = (human::size(of.memory.0), human::size(of.disk.0));
@@ -135,9 +135,9 @@ pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), Failure> {
         }
     };
     let (asks, has) = (amount(task), amount(has));
-    let text = format!("each task asks for {asks}, and this machine has {has} for tasks");
+    let text = format!("each task requests {asks}, but this machine has {has} for tasks");
     Err(Failure::invalid(text)
-        .next("ask for less: in `resources` of a job file, for a command with --cpu, --memory and --disk; or name a server of a larger cluster with --api"))
+        .next("request less (`resources` in a job file, or --cpu, --memory and --disk), or select a larger cluster with --api"))
 }
 
 impl Node {
@@ -176,7 +176,7 @@ pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &Out) {
     {
         task.memory = has.memory;
         out.note(&format!(
-            "each task has {} of memory, which is all that there is for tasks here",
+            "each task is limited to {} of memory, which is all this machine has available for tasks",
             human::size(has.memory.0)
         ));
     }

@@ -1,4 +1,5 @@
-//! Ctrl-C without a server. The node is drained, so that tasks have their grace to save their work, and are the first to go on.
+//! Handles Ctrl-C in a local run by draining the node, so that tasks get their grace period to save work and
+//! are the first to resume.
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
         while nodes(server).await?.iter().any(has_work) {
             looks += 1;
             if looks == TOLD_AFTER {
-                out.note("what is done is kept; tasks have their grace to save their work; Ctrl-C again ends them now");
+                out.note("completed work is saved; waiting for tasks to shut down; press Ctrl-C again to kill them now");
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -1,4 +1,5 @@
-//! A group of runs without a server, and what has run after it. That is kept in a file of its own, as no node sees both.
+//! Tracks a group of local runs and the jobs that ran after it. The history has its own file, because no
+//! single node sees all these runs.
 
 use std::path::PathBuf;
 

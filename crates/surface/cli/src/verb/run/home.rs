@@ -1,4 +1,4 @@
-//! Where an embedded run keeps its data: a directory per content digest, locked while it runs, marked until it is over.
+//! The data directory of a local run: one per content digest, locked while running and marked until finished.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
@@ -33,7 +33,7 @@ impl Home {
     /// When it is not known where a person's state is kept.
     pub fn of(digest: &str) -> Result<Self, Failure> {
         let state = dirs::state().ok_or_else(|| {
-            Failure::file("cannot tell where to keep the run: XDG_STATE_HOME is not set, and there is no home directory to write in")
+            Failure::file("cannot store the run: XDG_STATE_HOME is not set and there is no writable home directory")
         })?;
         Ok(Self::beneath(state.join("run"), digest))
     }
@@ -255,7 +255,7 @@ impl Home {
         };
         let text = format!("this file is already running{place}; nothing was started");
         Failure::failed(Fault::DataInUse, text).next(format!(
-            "see how it goes with `prismctl job logs {job} --follow`{there}, or end it with Ctrl-C where it runs; --new starts another"
+            "follow it with `prismctl job logs {job} --follow`{there}, or stop it with Ctrl-C in its terminal; --new starts another run"
         ))
     }
 
@@ -311,14 +311,14 @@ impl Home {
         Failure::failed(
             Fault::DataDir,
             format!(
-                "cannot {what} the directory of the run {}: {e}",
+                "cannot {what} the run directory {}: {e}",
                 self.dir.display()
             ),
         )
         .next(
             match dirs::dead_link(&self.dir).or_else(|| dirs::of_another(&self.dir)) {
-                Some(whose) => format!("{whose}; or choose another place with XDG_STATE_HOME"),
-                None => "choose another place with XDG_STATE_HOME".to_owned(),
+                Some(whose) => format!("{whose}; or choose another directory with XDG_STATE_HOME"),
+                None => "choose another directory with XDG_STATE_HOME".to_owned(),
             },
         )
     }

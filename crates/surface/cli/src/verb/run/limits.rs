@@ -1,4 +1,4 @@
-//! A job's file that differs from its last run in its limits alone: what completed there stays.
+//! Reuses completed tasks when a job differs from its last run only in its limits.
 
 use prism_api::{JobView, Op};
 use prism_client::Ask;

@@ -1,5 +1,4 @@
-//! Looking at what ran or runs here without a server: through the node of the run while it goes on, and through one of our own
-//! afterwards.
+//! Reads local runs: through the run's own node while it is active, otherwise through a temporary node.
 
 use std::time::{Duration, Instant};
 
@@ -64,7 +63,7 @@ pub async fn of_last(
 ) -> Option<Done> {
     let Some(home) = Home::of_job(job) else {
         return super::room::was_removed(job).then(|| {
-            let text = format!("the run of {job} was removed to make room for later ones");
+            let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
                 .because(Reason::NotFound, "")
                 .next("run its file again: prismctl run FILE"))
@@ -78,13 +77,14 @@ pub async fn of_last(
     let began = Instant::now();
     loop {
         if let Some(host) = home.offered_elsewhere() {
-            let text = format!("{job} runs {}", elsewhere(&host));
+            let text = format!("{job} is running {}", elsewhere(&host));
             let failure = Failure::failed(Fault::DataInUse, text);
-            return Some(Err(failure.next("give the same command there, as with `docker exec`; once the run is over it can be read here")));
+            return Some(Err(failure.next("run the command there, for example with `docker exec`, or wait until the run finishes")));
         }
         if let Some(pid) = home.suspended_holder() {
-            let text = format!("the command that has {job} (pid {pid}) is suspended, as by Ctrl-Z");
-            let next = format!("let it go on: fg, or kill -CONT {pid}");
+            let text =
+                format!("the command using {job} (pid {pid}) is suspended, for example by Ctrl-Z");
+            let next = format!("resume it: fg, or kill -CONT {pid}");
             return Some(Err(Failure::failed(Fault::DataInUse, text).next(next)));
         }
         if let Some((server, reading)) = of_others(&home, out) {
@@ -111,10 +111,10 @@ pub async fn of_last(
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
             Ok(Some(_lock)) if matches!(visit, Visit::Change | Visit::End) => {
                 let over = Failure::defect(format!(
-                    "{job} ran here without a server, and is over; nothing was changed"
+                    "the local run {job} has already finished; nothing was changed"
                 ));
                 return Some(Err(over.because(Reason::WrongState, "").next(
-                    "the same `prismctl run` runs what did not complete, also with other limits",
+                    "repeat the `prismctl run` command to retry incomplete tasks, with new limits if needed",
                 )));
             }
             Ok(Some(_lock)) => {
@@ -218,8 +218,9 @@ async fn run_on(
         .job()
         .is_some_and(|(id, name)| job == id || job == name);
     let Some((file, spec)) = home.sweep().filter(|_| is_last) else {
-        let text =
-            format!("{job} is not the last run of a sweep file here, and only that can go on");
+        let text = format!(
+            "{job} cannot be continued because it is not the latest local run of a sweep file"
+        );
         return Err(Failure::invalid(text).next("prismctl sweep ls"));
     };
     let _running = home.mark_running()?.ok_or_else(|| home.already_running())?;
@@ -261,21 +262,21 @@ async fn change(
 fn note_interrupted(home: &Home, out: &Out) {
     let file = home.unfinished().unwrap_or_default();
     out.note(&format!(
-        "without a server nothing of it runs now; go on with it: prismctl run {file}"
+        "this local run is stopped; resume it with: prismctl run {file}"
     ));
 }
 
 fn interrupted(home: &Home, job: &str) -> Failure {
     let Some(file) = home.unfinished() else {
-        let text = format!("the run of {job} here ended before all of it was read");
+        let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
     let saved = match prism_node::still_runs(&home.data()) {
-        true => "it is saved, and can be read once the tasks that it began are over",
+        true => "it is saved, and can be read once its running tasks finish",
         false => "it is saved",
     };
-    let text = format!("the run of {job} here was interrupted; {saved}");
-    Failure::failed(Fault::DataInUse, text).next(format!("go on with it: prismctl run {file}"))
+    let text = format!("the local run of {job} was interrupted; {saved}");
+    Failure::failed(Fault::DataInUse, text).next(format!("resume it with: prismctl run {file}"))
 }
 
 /// Keeps how the job of a run stands, for lists.

@@ -1,4 +1,4 @@
-//! Which of the runs without a server a name or an id means.
+//! Finds a local run by name or ID.
 
 use std::sync::OnceLock;
 

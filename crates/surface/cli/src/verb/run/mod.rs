@@ -1,4 +1,4 @@
-//! `run FILE`: a job or sweep from its file to its result, on the server that is known or on an embedded node.
+//! `run`: run a job or sweep and print its result, on the configured server or on an embedded node.
 
 mod admission;
 mod after;
@@ -54,7 +54,7 @@ pub use refused::refused_view;
 pub use result::add_last_lines;
 pub use room::{forget, remove, shares_directory};
 
-/// Run a job or sweep file and print its result; needs no server.
+/// Run a job, sweep, script or command and print its result; needs no server.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -64,26 +64,27 @@ Examples:
   prismctl run --file data.csv --env SEED=3 fit.py data.csv
   prismctl run --file fit.py -- python3 fit.py
 
-It runs on the server of the current context if there is one. Without one, or
-when that was a `prismd dev` that has ended, it starts a node of its own in this
-process, which keeps its data in $XDG_STATE_HOME/prism/run and leaves nothing
-running. Interrupted or killed at any moment, the same command goes on where it
-stood, and each task's result is recorded once. What counts is the content of
-the file and of the files it sends, not of volumes: when that changes, it is
-another run; but of a sweep that only has more points now, only the new ones
-run, and with other limits only what did not complete. It starts anew once a job
-that it is to run after has run again, or a later run of its name may
-have written over its files.
+Uses the server of the current context. If there is none, or it was a
+`prismd dev` that has stopped, the work runs locally. Local runs store their
+data in $XDG_STATE_HOME/prism/run and leave nothing running.
 
-Exit codes: 0 all went well, 3 some tasks failed, 1 it failed, 130 interrupted
-(and saved), 141 the reader of one command's output ended, which cancels it.")]
+If a run is interrupted or killed, repeat the command to resume it. Each task's
+result is recorded once. If you only add points to a sweep, only the new points
+run. If you only change limits, only incomplete tasks run.
+
+Any other change to the job file or uploaded files starts a new run. Volume
+contents are not compared. A new run also starts if a dependency has run again,
+or if a later run with the same name may have overwritten this run's files.
+
+Exit codes: 0 success, 1 failure, 3 some tasks failed, 130 interrupted (and
+saved), 141 a single command was cancelled because its output pipe closed.")]
 pub struct RunArgs {
     #[command(flatten)]
     what: WhatArgs,
-    /// Start anew, even if a run of the same file is unfinished
+    /// Start a new run instead of resuming an unfinished one
     #[arg(long)]
     new: bool,
-    /// Run on this machine, even if a server is known
+    /// Run on this machine even if a server is configured
     #[arg(long)]
     local: bool,
 }
@@ -203,7 +204,7 @@ async fn goes_on_here(
     if beside_server::has_done_since(&home, digest, &server).await {
         return Ok(false);
     }
-    out.note("it was begun on this machine, and goes on here; --context names a server for it");
+    out.note("resuming locally, where this run started; use --context to run it on a server");
     Ok(true)
 }
 
@@ -280,7 +281,7 @@ async fn on_server(
         }
         None => {
             out.note(&format!(
-                "no longer watching; it goes on at {}. Watch it again with the same command; end it with: prismctl job cancel {id}",
+                "no longer watching; the job continues at {}. Repeat the command to watch it again, or cancel it with: prismctl job cancel {id}",
                 server.address()
             ));
             Ok(Exit::Interrupted)
@@ -295,7 +296,7 @@ async fn note_never(drive: &Drive<'_>, id: &str, home: &Home) -> std::convert::I
         let asked = drive.submission.spec.resources;
         let way = match asked.fits(&prism_node::capacity(&home.root)) {
             true => "--local runs it without the server",
-            false => "it is too large for this machine too: ask for less",
+            false => "it is too large for this machine too: request less",
         };
         drive.out.note(&format!("{why}; {way}"));
     }
@@ -315,14 +316,14 @@ async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Clai
     let removed = home.make_room();
     if removed > 0 {
         let runs = human::plural(removed, "earlier run");
-        out.note(&format!("the disk is full: {runs} removed to make room"));
+        out.note(&format!("the disk is full: {runs} removed to free space"));
     }
     let claim = home.claim(new, is_filter, out).await?;
     let home = &claim.home;
     home.has_room()?;
     if dirs::is_temporary(&home.root) {
         out.note(&format!(
-            "{}: what the run keeps is in {}",
+            "{}: run data is stored in {}",
             dirs::why_temporary(),
             home.root.display()
         ));
@@ -332,7 +333,7 @@ async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Clai
     }
     for file in home.left_running() {
         out.note(&format!(
-            "a run of {file} was killed, and its work goes on here; end it with: prismd end"
+            "a run of {file} was killed, but its tasks are still running; stop them with: prismd end"
         ));
     }
     Ok(claim)
@@ -466,7 +467,7 @@ fn over(
                 // It was refused, so nothing is to go on here.
                 home.mark_finished()?;
             } else if in_order {
-                out.note("the run is kept; the same command goes on with it");
+                out.note("the run is saved; repeat the command to resume it");
             }
             Err(e)
         }
@@ -490,15 +491,15 @@ fn saved(submission: &Submission, home: &Home) -> String {
     };
     let place = match prism_sandbox::goes_with_container(&home.dir) {
         true if home.dir.starts_with(crate::dirs::OF_MACHINE) => {
-            " in this container (docker run -v NAME:/var/lib/prism keeps it for the next)"
+            " in this container (docker run -v NAME:/var/lib/prism keeps it for the next container)"
         }
         true => {
-            " in this container (to keep it for the next, set XDG_STATE_HOME to a volume that this account may write)"
+            " in this container (to keep it for the next container, set XDG_STATE_HOME to a writable volume)"
         }
         false => "",
     };
     format!(
-        "interrupted; the run is saved{place}. Go on with{input}:\n  {}",
+        "interrupted; the run is saved{place}. Resume with{input}:\n  {}",
         resume_command(command_line())
     )
 }

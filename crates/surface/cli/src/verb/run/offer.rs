@@ -1,5 +1,5 @@
-//! How others of the same account look at a run while it goes on: where its node listens, and the token, are in a file beside its
-//! data that only they can read. The node ends when nobody reads from it any more.
+//! Lets the same user's other commands read an active local run, through a private file with the node's
+//! address and token. The node waits briefly for readers before it stops.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;

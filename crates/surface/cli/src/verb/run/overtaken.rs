@@ -1,4 +1,4 @@
-//! A run that did not complete is not gone on with once a later one has done its work over: the two would be mixed.
+//! Prevents resuming an incomplete run after a later run has redone its work, which would mix their outputs.
 
 use std::path::Path;
 

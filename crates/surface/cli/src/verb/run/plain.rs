@@ -1,4 +1,4 @@
-//! What is otherwise for a job that runs as plain processes, as far as the job shows that it matters.
+//! Warns about differences that affect a job when it runs unsandboxed.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ pub fn note_differences(submission: &Submission, out: &Out) {
         .iter()
         .any(|volume| !volume.at.ends_with(prism_spec::LARGE_INPUT))
     {
-        out.note("to a plain process a volume is a link, and never read-only: write `data/` for `find`, `-h` for `tar`, and `-L` for `cp`, whose copy is else the original");
+        out.note("without a sandbox, a volume is a symlink and is never read-only: use `data/` with `find`, `-h` with `tar`, and `-L` with `cp`, which otherwise copies only the link");
     }
     let names_it = |file: &&prism_spec::FileSpec| {
         let content = submission.blobs.get(&file.sha256);
@@ -27,7 +27,7 @@ pub fn note_differences(submission: &Submission, out: &Out) {
     };
     if let Some(file) = submission.spec.files.iter().find(names_it) {
         out.note(&format!(
-            "{} names {TASK_DIR}, which to a plain process is this machine's own, without the task's files and volumes: write relative paths, or $HOME",
+            "{} mentions {TASK_DIR}, which without a sandbox is the host's directory and lacks the task's files and volumes: use relative paths or $HOME",
             file.path
         ));
     }
@@ -48,12 +48,12 @@ fn note_which_work_is_meant(spec: &JobSpec, out: &Out) {
         .partition(|name| is_in_machines_work(name));
     if let Some(name) = machines.first() {
         out.note(&format!(
-            "{TASK_DIR}/{name} is this machine's, and the same for all tasks"
+            "{TASK_DIR}/{name} is on the host and shared by all tasks"
         ));
     }
     if let Some(name) = own.first() {
         out.note(&format!(
-            "{TASK_DIR}/{name} is each task's own and goes with it, though this machine has a {TASK_DIR}: what is to stay belongs in a --volume"
+            "{TASK_DIR}/{name} is temporary and private to each task, not part of the host's {TASK_DIR}: use --volume to keep files"
         ));
     }
 }
@@ -67,7 +67,7 @@ pub fn can_see_volumes(spec: &JobSpec) -> Result<(), String> {
     match volumes.find(|(_, v)| v.at != v.path && !Path::new(&v.at).starts_with(TASK_DIR)) {
         None => Ok(()),
         Some((n, volume)) => Err(format!(
-            "volumes[{n}]: a plain process cannot be shown {} at {}: leave the place out, and name it by its relative path in the command; or name it by its own",
+            "volumes[{n}]: cannot mount {} at {} without a sandbox: omit the mount point and use the relative path in the command, or use the host path",
             volume.path, volume.at
         )),
     }

@@ -1,6 +1,5 @@
-//! Whether the server of a context is there to run on. The throw-away node of `prismd dev` ends without taking its context
-//! back, and something else may listen at its address since; that is no reason not to run. Any other server is one that
-//! somebody chose: when it is not there, that is said, and nothing runs elsewhere.
+//! Decides whether a run can use the context's server. A stopped `prismd dev` leaves its context behind, so
+//! the run falls back to this machine. Any other unreachable server is an error, because the user chose it.
 
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ pub async fn reachable(
         && let Some(what) = instead(&error)
     {
         out.note(&format!(
-            "the node of `prismd dev` at {} is gone{what}; running here instead",
+            "`prismd dev` at {} has stopped{what}; running locally instead",
             target.api
         ));
         return Ok(None);
@@ -65,7 +64,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     if can_run_plain && (target.may_be_gone() || is_own()) {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
         if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
-            out.note("the server of this machine can make no sandboxes; running here instead");
+            out.note("this machine's server cannot create sandboxes; running locally instead");
             return false;
         }
     }
@@ -74,7 +73,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
         && is_own()
         && crate::project::upload::shows_own_folders(server).await == Some(false)
     {
-        out.note("the server of this machine shows tasks none of your folders (--allow-plain); running here instead");
+        out.note("this machine's server does not allow host volumes (--allow-plain); running locally instead");
         return false;
     }
     let before = spec
@@ -83,7 +82,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
         .map(|name| name.trim_start_matches(ANYHOW));
     for name in before.chain(spec.sweep().map(|_| spec.name.as_str())) {
         if has_run(name, Visit::Look) && !server.has_job(name).await {
-            out.note(&format!("{name} ran on this machine without the server, which has nothing of it; --local goes on from that"));
+            out.note(&format!("{name} ran locally, and the server has no record of it; use --local to continue from that run"));
         }
     }
     true
@@ -100,11 +99,11 @@ fn instead(error: &ClientError) -> Option<&'static str> {
         ClientError::Unreachable { .. } => Some(""),
         ClientError::Api { body, .. } if body.reason != Reason::Unauthenticated => None,
         ClientError::Api { .. } | ClientError::NotTheServer { .. } => {
-            Some(", and another one answers there")
+            Some(", and another server is using its address")
         }
         ClientError::Protocol { .. }
         | ClientError::Lost { .. }
-        | ClientError::NotTheClient { .. } => Some(", and another program has its port"),
+        | ClientError::NotTheClient { .. } => Some(", and another program is using its port"),
         ClientError::Address { .. } | ClientError::Tls { .. } => None,
     }
 }

@@ -1,5 +1,5 @@
-//! A run without a server that was refused for what it is to run after. Until the next try of its name it is a cancelled job, as on a
-//! server, so that the run before does not count in its place. Its directory has no node.
+//! Records a local run with a failed dependency as a cancelled job, as a server does, so that an older run is
+//! not mistaken for the latest. The record has no node data and lasts until the next try.
 
 use prism_api::{JobKind, JobView, TaskCounts};
 use prism_spec::{JobSpec, Work};
@@ -88,7 +88,7 @@ impl Home {
             .filter(|_| job.reason == Some(Reason::DependencyFailed))?;
         let failure = Failure::defect(format!("{} is {}: {why}", job.name, job.status));
         let next = format!(
-            "earlier runs are read by their ids: prismctl job ls --name {}",
+            "find the IDs of earlier runs with: prismctl job ls --name {}",
             job.name
         );
         Some(failure.because(Reason::DependencyFailed, "").next(next))

@@ -1,4 +1,4 @@
-//! What a run that is over prints.
+//! Prints the result of a finished run.
 
 use prism_api::{JobView, Op, SweepView, TaskView};
 use prism_client::{Ask, LogsQuery};
@@ -47,7 +47,7 @@ async fn print(
         let view: SweepView = typed(&answer)?;
         note_missing(server, id, &submission.spec, origin, out).await;
         if view.counts.failed > 0 {
-            out.note("the same command runs only what failed, also with other resources or another aggregate; --new starts anew");
+            out.note("repeat the command to retry only the failures, with different resources or aggregate if needed; --new starts a new run");
         }
         return Ok(sweep::ended(&view));
     }
@@ -82,9 +82,9 @@ fn note_lost(lost: bool, submission: &Submission, out: &Out) {
     if lost && !sees_folders {
         let place = match submission.spec.isolation {
             IsolationSpec::Sandbox => "",
-            IsolationSpec::None => " in their own folder or home",
+            IsolationSpec::None => " in their working or home directory",
         };
-        out.note(&format!("files that tasks write{place} go with them: print what is to stay, name it in `outputs`, or let them write into a folder of yours with `volumes` (--volume out)"));
+        out.note(&format!("files that tasks write{place} are deleted when they finish: print the data, list the files in `outputs`, or mount a directory with `volumes` (--volume out)"));
     }
 }
 
@@ -148,7 +148,7 @@ async fn add_lines_of_node(server: &Server, id: &str, mut tasks: Vec<&mut TaskVi
     for task in &mut tasks {
         let node = task.node.as_deref().unwrap_or("its node");
         task.message
-            .get_or_insert_with(|| format!("its output has not come from {node}"));
+            .get_or_insert_with(|| format!("no output received from {node}"));
     }
     for (task, said) in tasks.into_iter().zip(messages) {
         match last_line(server, id, task.index).await {
@@ -179,13 +179,13 @@ async fn tasks(server: &Server, id: &str, job: &JobView, out: &Out) -> Result<bo
     let is_list = total > 1 || job.kind == prism_api::JobKind::Map;
     if all && is_list && has_text && !out.terminal {
         out.note(&format!(
-            "the table has each task's last line; all that they printed: prismctl job logs {id} --all, and with --stderr",
+            "the table shows each task's last line; for the full output: prismctl job logs {id} --all (add --stderr for errors)",
         ));
     }
     if !all {
         let shown = human::plural(tasks.len() as u64, "failed task");
         out.note(&format!(
-            "of {}, {shown} shown; -o ndjson prints every result, and `prismctl job logs {id} --all` what every task printed",
+            "of {}, {shown} shown; -o ndjson prints every result, and `prismctl job logs {id} --all` prints all output",
             human::plural(total, "task")
         ));
     }

@@ -1,5 +1,5 @@
-//! Which finished runs are kept: the newest, as long as all of them are small enough together. What was removed is noted, so that
-//! whoever asks for it is told.
+//! Retention of finished local runs: keeps the newest within a size limit. Removals are recorded so that
+//! later lookups can report them.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -91,7 +91,7 @@ impl Home {
                 let text =
                     format!("the disk is full: {place} has {free} left, and a run needs {needed}");
                 Err(Failure::file(text)
-                    .next("make some room, or name another place with XDG_STATE_HOME"))
+                    .next("free some disk space, or set XDG_STATE_HOME to another directory"))
             }
         }
     }
@@ -104,10 +104,10 @@ impl Home {
             let is_full = self.free().is_some_and(|free| free < FULL);
             match (was_full, is_full) {
                 (false, true) => out.note(&format!(
-                    "the disk is full: the run waits for room in {}",
+                    "the disk is full: waiting for free space in {}",
                     self.root.display()
                 )),
-                (true, false) => out.note("there is room on the disk again"),
+                (true, false) => out.note("disk space is available again"),
                 _ => {}
             }
             was_full = is_full;
@@ -218,13 +218,15 @@ pub fn forget(id: &str) -> Result<(), Failure> {
 /// When it goes on, or its files stay.
 pub fn remove(id: &str) -> Result<(), Failure> {
     let refuse = |why: String| Failure::file(why).because(Reason::WrongState, "");
-    let home = Home::of_job(id).ok_or_else(|| refuse(format!("run {id} is gone")))?;
+    let home = Home::of_job(id).ok_or_else(|| refuse(format!("run {id} no longer exists")))?;
     // Held over the removal, so that no run begins in a directory that vanishes.
     let lock = open_lock(&home.dir)
         .ok()
         .filter(|lock| lock.try_lock().is_ok());
     if lock.is_none() || prism_node::still_runs(&home.data()) {
-        return Err(refuse(format!("run {id} goes on")).next(format!("prismctl job cancel {id}")));
+        return Err(
+            refuse(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
+        );
     }
     std::fs::remove_dir_all(&home.dir)
         .map_err(|e| Failure::file(format!("cannot remove {}: {e}", home.dir.display())))

@@ -1,4 +1,5 @@
-//! Memory of this machine among the runs that an account has here at once: each notes what it may use, and the next counts on the rest.
+//! Divides this machine's memory among a user's concurrent local runs. Each records its reservation, and the
+//! next uses the remainder.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -74,7 +75,7 @@ impl Home {
             }
             if std::mem::replace(&mut told, others.clone()) != others {
                 tell(&format!(
-                    "it waits: a task asks for {}, and other runs leave {} of this machine's memory ({})",
+                    "waiting for memory: a task requests {}, and other runs leave {} of this machine's memory ({})",
                     human::size(largest(spec).0),
                     human::size(free.0),
                     others.join(", "),
@@ -166,7 +167,7 @@ impl Home {
             .map(|other| Neighbour {
                 name: other
                     .job()
-                    .map_or("one that is just starting".to_owned(), |(_, name)| name),
+                    .map_or("a run that is starting".to_owned(), |(_, name)| name),
                 came: other.came(),
                 taken: other.noted(TAKEN, here),
                 needs: other

@@ -1,4 +1,5 @@
-//! `single_instance` among runs without a server, which each have a node of their own: those of one name go in the order in which they came.
+//! Enforces `single_instance` across local runs, each of which has its own node. Runs with the same name
+//! start in arrival order.
 
 use std::fs::File;
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl Turn {
     pub async fn wait(&mut self, tell: impl Fn(&str)) {
         self.let_others_in();
         if !self.has_come() {
-            tell("it waits for the earlier run of its name (single_instance)");
+            tell("waiting for an earlier run with the same name (single_instance)");
         }
         while !self.has_come() {
             tokio::time::sleep(LOOK).await;

@@ -1,4 +1,4 @@
-//! Input and signals for a command whose output is followed.
+//! Forwards input and signals to a sandbox command while its output is streamed.
 
 use std::cell::Cell;
 use std::io::Read;
@@ -74,12 +74,18 @@ impl Beside<'_> {
     /// A piece may or may not have arrived. The command must not take what it has for all, so it gets no end of input.
     async fn input_lost(&self) -> Failure {
         let state = match self.owns && self.send("TERM").await.is_ok() {
-            true => "the command was told to end",
-            false => "the command still waits for the rest",
+            true => "the command was sent SIGTERM",
+            false => "the command is still waiting for the rest",
         };
 
-        Failure::new(Exit::Unreachable, Fault::AnswerLost, format!("the server went away while input was on its way, and only a part has arrived; {state}"))
-.next(format!("prismctl sandbox execs {}", self.sandbox))
+        Failure::new(
+            Exit::Unreachable,
+            Fault::AnswerLost,
+            format!(
+                "the connection to the server was lost, and only part of the input arrived; {state}"
+            ),
+        )
+        .next(format!("prismctl sandbox execs {}", self.sandbox))
     }
 
     /// Sends a piece of input, for as long as it takes the command to read what it has already.
@@ -161,7 +167,7 @@ impl Beside<'_> {
         tokio::time::sleep(IMPATIENT).await;
         let node = full_node(self.server, self.sandbox).await?;
         Some(self.left(&format!(
-            "the command got the signal; what it has printed waits for room on the full disk of node {node}"
+            "the command received the signal; its output is blocked because the disk of node {node} is full"
         )))
     }
 
@@ -199,7 +205,7 @@ impl Beside<'_> {
                 _ = terminate.recv() => "TERM",
                 Some(()) = async { hangup.as_mut()?.recv().await } => {
                     self.hang_up().await;
-                    return self.left("the terminal is gone");
+                    return self.left("the terminal was closed");
                 }
                 _ = window.recv(), if self.tty => {
                     self.resize().await;
@@ -207,7 +213,7 @@ impl Beside<'_> {
                 }
             };
             if !self.owns {
-                return self.left("the command goes on in the sandbox");
+                return self.left("the command is still running in the sandbox");
             }
             match before.replace(Instant::now()).map(|at| at.elapsed()) {
                 // `timeout` sends one to us and another to our group.

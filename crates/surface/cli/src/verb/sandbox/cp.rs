@@ -1,4 +1,4 @@
-//! `sandbox cp`: files and directories, both ways, as one stream.
+//! `sandbox cp`: stream files and directories into or out of a sandbox.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -20,19 +20,19 @@ use crate::server::Server;
 #[command(after_help = "\
 Examples:
   prismctl sandbox cp ./data.csv box:data.csv      # into /work
-  prismctl sandbox cp src Makefile box:project/    # several, with all in them
-  prismctl sandbox cp ./project/. box:             # only what is in it
-  prismctl sandbox cp 'box:out/*.png' box:~/log .  # out of it
+  prismctl sandbox cp src Makefile box:project/    # several paths, recursively
+  prismctl sandbox cp ./project/. box:             # the directory's contents
+  prismctl sandbox cp 'box:out/*.png' box:~/log .  # out of the sandbox
 
-A path in a sandbox is NAME:PATH. A copy into a directory that exists keeps its
-name. Links, modes, times and empty directories are kept.")]
+Write sandbox paths as NAME:PATH. A source copied into an existing directory
+keeps its name. Links, modes, timestamps and empty directories are preserved.")]
 pub struct CpArgs {
-    /// What to copy
+    /// Source files or directories
     #[arg(required = true)]
     from: Vec<PathBuf>,
-    /// Where to
+    /// Destination path
     to: PathBuf,
-    /// Taken from who is used to scp; folders are copied anyway
+    /// Accepted for compatibility with scp; directories are always copied recursively
     #[arg(short = 'r', hide = true)]
     _recursive: bool,
 }
@@ -103,7 +103,7 @@ pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failur
 async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Result<(), Failure> {
     let files = server.client().sandboxes().files(sandbox);
     let mut bytes = files.read(path).await.map_err(|e| match path.contains(['*', '?', '[', '{']) {
-        true => Failure::from(e).next("a stream takes one file by its name; for a pattern: prismctl sandbox exec NAME -- sh -c 'cat PATTERN'"),
+        true => Failure::from(e).next("only a single file can be copied to a stream; for a pattern: prismctl sandbox exec NAME -- sh -c 'cat PATTERN'"),
         false => e.into(),
     })?;
     // Opened anew, a file behind one of ours would have another position, and be written over.
@@ -125,7 +125,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
             Err(_) => {
                 files.stat(path).await?;
                 let text = format!(
-                    "{sandbox}:{path} was written over while it was read, or the read broke off; do not use what was printed"
+                    "{sandbox}:{path} changed while it was being read, or the read was interrupted; discard the output"
                 );
                 return Err(Failure::failed(Fault::Output, text)
                     .next("copy it again when nothing writes to it"));
@@ -137,7 +137,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
 /// Says what was copied and what was not.
 fn tell(copied: &Copied, out: &Out) -> Result<(), Failure> {
     for path in &copied.left_out {
-        out.note(&format!("left out: {path}: a socket, pipe or device"));
+        out.note(&format!("skipped: {path}: a socket, pipe or device"));
     }
     for why in &copied.failed {
         out.note(&format!("not copied: {why}"));
@@ -150,7 +150,7 @@ fn tell(copied: &Copied, out: &Out) -> Result<(), Failure> {
     match copied.failed.len() as u64 {
         0 => Ok(()),
         failed => Err(Failure::file(format!(
-            "{} could not be copied; the others are there",
+            "{} could not be copied; the others were copied",
             human::plural(failed, "path")
         ))),
     }
@@ -177,10 +177,10 @@ fn source(from: &Path) -> Result<PathBuf, Failure> {
     };
     if is_stream(from) {
         return Err(Failure::usage(format!(
-            "{} is no file or directory; nothing was copied",
+            "{} is not a regular file or directory; nothing was copied",
             from.display()
         ))
-        .next("feed it instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE'"));
+        .next("pipe it in instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE'"));
     }
     let whole = from.canonicalize().map_err(unread)?;
     let is_named =
@@ -189,7 +189,7 @@ fn source(from: &Path) -> Result<PathBuf, Failure> {
 }
 
 fn stays(e: io::Error) -> Failure {
-    Failure::file(format!("cannot copy: {e}; what was copied before stays"))
+    Failure::file(format!("cannot copy: {e}; files already copied are kept"))
 }
 
 /// Ends the work at Ctrl-C, so that the file that was on its way is removed.
@@ -198,7 +198,7 @@ async fn unless_interrupted(
 ) -> Result<Result<(), ClientError>, Failure> {
     tokio::select! {
         done = work => Ok(done),
-        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::AnswerLost, "interrupted; what was copied before stays")),
+        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::AnswerLost, "interrupted; files already copied are kept")),
     }
 }
 

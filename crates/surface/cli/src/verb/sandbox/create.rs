@@ -1,4 +1,4 @@
-//! `sandbox create`: from flags or a file.
+//! `sandbox create`: create a sandbox from flags or a file.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use crate::verb::token::duration_text;
 /// How long a start may take on top of the usual patience (unpacking a snapshot).
 pub const START_MAX: Duration = Duration::from_secs(120);
 
-/// Make a sandbox, and wait until it runs.
+/// Create a sandbox and wait for it to start.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -29,42 +29,42 @@ Examples:
   prismctl sandbox create --snapshot ID
   prismctl sandbox create box.yaml
 
-The id is printed on standard output.")]
+Prints the sandbox ID on standard output.")]
 pub struct CreateArgs {
-    /// Sandbox file in YAML, JSON or TOML; flags come before what it says
+    /// Sandbox file in YAML, JSON or TOML; flags override its settings
     file: Option<PathBuf>,
-    /// Its name; unique among the living
+    /// Sandbox name, unique among active sandboxes
     #[arg(long)]
     name: Option<Name>,
-    /// Root file system: `host`, a loaded image, or one of a registry [default: host]
+    /// Image: `host`, a loaded image or a registry reference [default: host]
     #[arg(long)]
     image: Option<String>,
-    /// Start from this snapshot, by id or name
+    /// Start from this snapshot, by ID or name
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
-    /// Most processes and threads [default: 256]
+    /// Maximum number of processes and threads [default: 256]
     #[arg(long, value_name = "N")]
     pids: Option<u32>,
-    /// Most processor time, such as 500m
+    /// CPU limit, such as 2 or 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
-    /// Memory, such as 256Mi
+    /// Memory limit, such as 256Mi
     #[arg(long)]
     memory: Option<Bytes>,
-    /// Disk for its files, such as 1Gi [default: at most 10Gi]
+    /// Disk space, such as 1Gi [default: at most 10Gi]
     #[arg(long)]
     disk: Option<Bytes>,
-    /// End it this long from now, such as 30m [default: it lives until it is removed]
+    /// Stop the sandbox after this time, such as 30m [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     lifetime: Option<String>,
     #[command(flatten)]
     env: super::env::EnvArgs,
-    /// For finding it again; may be repeated
+    /// Add a label; may be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = pair)]
     labels: Vec<(String, String)>,
     #[command(flatten)]
     attached: crate::attach_args::AttachArgs,
-    /// Do not wait until it runs
+    /// Return without waiting for the sandbox to start
     #[arg(long)]
     no_wait: bool,
 }
@@ -124,7 +124,7 @@ pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out:
     if view.status.is_final() {
         let why = view
             .message
-            .unwrap_or_else(|| "the server does not say why".to_owned());
+            .unwrap_or_else(|| "the server gave no reason".to_owned());
         let failure = Failure::defect(format!("sandbox {} could not start: {why}", view.id))
             .next(format!("prismctl explain {}", view.id));
         return Err(match view.reason {
@@ -142,10 +142,10 @@ pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out:
             }
         };
         return Err(Failure::defect(format!(
-            "sandbox {id} waits, and nothing was started: {why}"
+            "sandbox {id} is pending, and nothing was started: {why}"
         ))
         .because(prism_types::Reason::NoPlacement, "")
-        .next(format!("give it up with: prismctl sandbox rm {id}")));
+        .next(format!("remove it with: prismctl sandbox rm {id}")));
     }
     Ok(Exit::Ok)
 }
@@ -168,7 +168,11 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
                 sandbox_to_wire(&spec)
             }
             other => {
-                let text = format!("{} holds a {}, not a sandbox", path.display(), other.noun());
+                let text = format!(
+                    "{} defines a {}, not a sandbox",
+                    path.display(),
+                    other.noun()
+                );
                 return Err(Failure::invalid(text).next(format!("prismctl run {}", path.display())));
             }
         },

@@ -1,4 +1,4 @@
-//! `-e` and `--env-file`.
+//! Parses the `--env` and `--env-file` flags.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,13 @@ use prism_types::Labels;
 
 use crate::exit::Failure;
 
-/// Variables for what runs in a sandbox.
+/// Environment variables for a sandbox or command.
 #[derive(Args, Debug)]
 pub struct EnvArgs {
-    /// A variable; NAME alone passes ours on; may be repeated
+    /// Set an environment variable; NAME alone copies your value; may be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
-    /// Variables from a file of NAME=VALUE lines; may be repeated
+    /// Read environment variables from a file of NAME=VALUE lines; may be repeated
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
 }
@@ -40,7 +40,7 @@ pub fn variable(text: &str) -> Result<(String, String), String> {
         return super::pair(text);
     }
     let value = std::env::var(text)
-        .map_err(|_| "expected NAME=VALUE, or the name of a variable that is exported here")?;
+        .map_err(|_| "expected NAME=VALUE, or the name of an exported variable")?;
     Ok((text.to_owned(), value))
 }
 
@@ -51,7 +51,7 @@ fn text(path: &Path) -> Result<String, String> {
     let text = String::from_utf8(bytes)
         .ok()
         .filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "its encoding is not UTF-8; save it as that".to_owned())
+    text.ok_or_else(|| "the file is not UTF-8; convert it to UTF-8".to_owned())
 }
 
 /// The form of `.env` files. Nothing is expanded: libraries for them take the `$` in a password for a variable.

@@ -1,4 +1,4 @@
-//! `sandbox exec`: runs a command, streams its output, ends with its status.
+//! `sandbox exec`: run a command, stream its output and exit with its status.
 
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
@@ -17,7 +17,7 @@ use crate::output::{Format, Out, Table};
 use crate::server::Server;
 use crate::verb::token::duration_text;
 
-/// Run a command in a sandbox, and end as it ends.
+/// Run a command in a sandbox and exit with its status.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -25,22 +25,21 @@ Examples:
   prismctl sandbox exec -i box -- wc -l < data.csv
   prismctl sandbox exec -i -t box -- bash
 
-It ends with the command's exit code; with 128 and the signal's number when a
-signal ended it; with 124 when its time limit passed; with 127 when it did not
-start.")]
+Exits with the command's exit code, 128 + N if signal N killed it, 124 if its
+time limit expired, or 127 if it could not start.")]
 pub struct ExecArgs {
-    /// Id or name
+    /// Sandbox ID or name
     pub(super) sandbox: String,
-    /// Give it our standard input
+    /// Forward standard input to the command
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give it a terminal
+    /// Allocate a pseudo-terminal
     #[arg(short = 't', long)]
     tty: bool,
-    /// Only start it, and print its id for `attach`, `logs` and `kill`
+    /// Run in the background and print the command's ID for `attach`, `logs` and `kill`
     #[arg(short, long)]
     detach: bool,
-    /// Run it as this user of the sandbox, such as `user` [default: root]
+    /// Run as this sandbox user, such as `user` [default: root]
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     #[command(flatten)]
@@ -48,7 +47,7 @@ pub struct ExecArgs {
     /// Working directory [default: /work]
     #[arg(short = 'w', long, value_name = "DIR")]
     cwd: Option<String>,
-    /// Kill it after this time
+    /// Kill the command after this time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     time_limit: Option<String>,
     /// Program and arguments
@@ -88,7 +87,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
             return over(exit, 0, &args.sandbox, out);
         }
         if args.stdin && !std::io::stdin().is_terminal() {
-            out.note(&format!("its input stays open, and nothing is sent to it but by: prismctl sandbox attach -i {} {}", args.sandbox, view.id));
+            out.note(&format!("the command's standard input stays open; send input with: prismctl sandbox attach -i {} {}", args.sandbox, view.id));
         }
         match out.format {
             Format::Table => out.print(&format!("{}\n", view.id))?,
@@ -114,7 +113,7 @@ pub(super) fn needs_terminal(tty: bool, out: &Out) -> Result<(), Failure> {
         return Err(Failure::usage(
             "-t needs a terminal on standard input and output; nothing was started",
         )
-        .next("leave out -t when input or output is a pipe or file"));
+        .next("omit -t when input or output is a pipe or file"));
     }
     Ok(())
 }
@@ -175,7 +174,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
         }
         Err(Failure::failed(
             Fault::AnswerLost,
-            "the command's output ended without saying how the command ended",
+            "the command's output ended without an exit status",
         )
         .next(format!("prismctl sandbox logs {}", beside.sandbox)))
     };
@@ -237,7 +236,7 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
                     "if it was installed on the node since the sandbox started: prismctl sandbox stop {sandbox}; prismctl sandbox start {sandbox}"
                 )),
                 true => failure.next(format!(
-                    "see what is there: prismctl sandbox exec {sandbox} -- ls /usr/bin"
+                    "list the available programs: prismctl sandbox exec {sandbox} -- ls /usr/bin"
                 )),
                 false => failure,
             });
@@ -261,7 +260,7 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
     match (status(exit), missed) {
         (Exit::Ok, 1..) => Err(Failure::failed(
             Fault::AnswerLost,
-            format!("the command ended well, but {missed} bytes of its output are missing above"),
+            format!("the command succeeded, but {missed} bytes of its output are missing above"),
         )),
         (status, _) => Ok(status),
     }
@@ -281,7 +280,7 @@ impl Missed {
         if offset > *next {
             let missed = offset - *next;
             out.note(&format!(
-                "{missed} bytes before this were dropped: the log has a limit"
+                "{missed} bytes before this were dropped: the log reached its size limit"
             ));
             self.bytes += missed;
         }

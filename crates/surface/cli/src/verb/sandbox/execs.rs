@@ -1,4 +1,4 @@
-//! `sandbox execs`, `attach` and `kill`: commands that were started before.
+//! `sandbox execs`, `attach` and `kill`: manage commands already started in a sandbox.
 
 use clap::Args;
 use prism_api::{ExecView, LIMIT_MAX, Op, Page};
@@ -15,9 +15,9 @@ use crate::server::{Server, now, typed, typed_all};
 /// A command of a sandbox.
 #[derive(Args, Debug)]
 pub struct Which {
-    /// Id or name
+    /// Sandbox ID or name
     pub(super) sandbox: String,
-    /// The command's id, or how that begins [default: the one that runs]
+    /// Command ID or ID prefix [default: the running command]
     exec: Option<String>,
 }
 
@@ -55,11 +55,11 @@ impl Which {
                 Failure::defect(format!("sandbox {} has no command {id:?}", self.sandbox))
                     .because(Reason::NotFound, "")
             }
-            (0, None) => Failure::defect(format!("no command runs in sandbox {}", self.sandbox))
-                .because(Reason::NotFound, ""),
-            (many, _) => {
-                Failure::usage(format!("that could be {many} commands; give the id of one"))
+            (0, None) => {
+                Failure::defect(format!("no command is running in sandbox {}", self.sandbox))
+                    .because(Reason::NotFound, "")
             }
+            (many, _) => Failure::usage(format!("{many} commands match; specify a command ID")),
         };
         Err(failure.next(format!("prismctl sandbox execs {}", self.sandbox)))
     }
@@ -112,7 +112,7 @@ pub(super) async fn attach(
     let ExecView { id: exec, exit, .. } = which.find(server).await?;
     if exit.is_some() && (stdin || tty) {
         return Err(Failure::defect(format!(
-            "command {exec} is over, and takes no input; nothing was sent"
+            "command {exec} has finished and accepts no input; nothing was sent"
         ))
         .because(Reason::WrongState, "")
         .next(format!(
@@ -149,7 +149,7 @@ pub(super) async fn kill(
 ) -> Result<(), Failure> {
     let ExecView { id, exit, .. } = which.find(server).await?;
     if exit.is_some() {
-        out.note(&format!("command {id} is over already; end what it left in the background with pkill in the sandbox"));
+        out.note(&format!("command {id} has already finished; use pkill in the sandbox to stop any background processes"));
         return Ok(());
     }
     let sandboxes = server.client().sandboxes();
@@ -171,6 +171,6 @@ pub(super) async fn kill(
             break;
         }
     }
-    out.note(&format!("command {id} is over"));
+    out.note(&format!("command {id} has stopped"));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `sandbox forward`: ports of a sandbox's loopback on this machine, and the other way round.
+//! `sandbox forward`: forward TCP ports between this machine and a sandbox's loopback, in either direction.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -15,25 +15,25 @@ use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::Server;
 
-/// Reach ports of a sandbox from here, or let it reach ports of this machine.
+/// Forward ports between this machine and a sandbox.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  prismctl sandbox forward box 8000             # our 8000 leads to its 8000
-  prismctl sandbox forward box 8080:80 0:5432   # 0 takes a free port
-  prismctl sandbox forward box --reverse 11434  # its 11434 leads to ours
+  prismctl sandbox forward box 8000             # local 8000 to sandbox 8000
+  prismctl sandbox forward box 8080:80 0:5432   # 0 picks a free port
+  prismctl sandbox forward box --reverse 11434  # sandbox 11434 to local 11434
 
-It goes on until Ctrl-C, or until the sandbox ends.")]
+Forwarding continues until you press Ctrl-C or the sandbox stops.")]
 pub struct ForwardArgs {
-    /// Id or name
+    /// Sandbox ID or name
     pub(super) sandbox: String,
-    /// A port inside to reach from here
+    /// Forward a local port to this sandbox port
     #[arg(value_name = "[HERE:]INSIDE", value_parser = ports, required_unless_present = "reverse")]
     ports: Vec<(u16, u16)>,
-    /// A port of this machine's loopback to reach from inside; may be repeated
+    /// Forward a sandbox port to this port on localhost; may be repeated
     #[arg(short = 'R', long, value_name = "[INSIDE:]HERE", value_parser = reverse_ports)]
     reverse: Vec<(u16, u16)>,
-    /// Where to listen here
+    /// Local address to listen on
     #[arg(long, value_name = "IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     address: IpAddr,
 }
@@ -57,7 +57,9 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
 
 fn reverse_ports(text: &str) -> Result<(u16, u16), String> {
     match ports(text)? {
-        (0, _) => Err("name the port inside; only here can a free one be taken".to_owned()),
+        (0, _) => Err(
+            "specify the sandbox port; only a local port can be chosen automatically".to_owned(),
+        ),
         both => Ok(both),
     }
 }
@@ -111,7 +113,7 @@ impl Forward<'_> {
         match self.server.client().sandboxes().get(&self.sandbox).await {
             Ok(view) if view.status.is_final() || view.status == SandboxState::Stopping => {
                 let why = format!(
-                    "sandbox {} does not run: {}",
+                    "sandbox {} is not running: {}",
                     view.id,
                     view.message.unwrap_or_default()
                 );
@@ -130,10 +132,10 @@ impl Forward<'_> {
             let taken = |e| {
                 Failure::failed(
                     Fault::Usage,
-                    format!("cannot listen on port {here} here: {e}"),
+                    format!("cannot listen on local port {here}: {e}"),
                 )
                 .next(format!(
-                    "take a free one: prismctl sandbox forward {} 0:{port}",
+                    "pick a free port: prismctl sandbox forward {} 0:{port}",
                     args.sandbox
                 ))
             };
@@ -199,7 +201,7 @@ impl Forward<'_> {
                 Ok(socket) => drop(tokio::spawn(carry(socket, channel))),
                 Err(e) => {
                     self.out
-                        .note(&format!("nothing answers on port {here} here: {e}"));
+                        .note(&format!("cannot connect to local port {here}: {e}"));
                     let _closed_already = channel.close().await;
                 }
             }

@@ -1,4 +1,5 @@
-//! Why a command is silent, where that is its node's disk: what it prints goes by a file there, and so waits for room.
+//! Reports when a command is silent because its node's disk is full. Output passes through a file on that
+//! disk.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -27,7 +28,7 @@ pub(super) async fn tell(
             told = false;
         } else if !told && let Some(node) = full_node(server, sandbox).await {
             out.note(&format!(
-                "the disk with the data of node {node} is full, or its account's quota: what the command prints, and its end, wait until there is room"
+                "the data disk of node {node} is full or over quota: the command's output and exit status are delayed until space is freed"
             ));
             told = true;
         }

@@ -1,4 +1,4 @@
-//! `sandbox`: isolated Linuxes to run commands in and copy files to and from.
+//! `sandbox`: subcommand definitions and sandbox tables.
 
 mod beside;
 mod cp;
@@ -29,7 +29,7 @@ use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 use crate::several;
 
-/// Make isolated Linuxes, and run commands and copy files in them.
+/// Create sandboxes, run commands in them and copy files.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -40,94 +40,94 @@ Examples:
   prismctl sandbox snapshot box
   prismctl sandbox rm box
 
-A sandbox is named by its id, or by its name.")]
+A sandbox is an isolated Linux environment. Refer to it by ID or name.")]
 pub enum SandboxCommand {
-    /// Make a sandbox, and wait until it runs
+    /// Create a sandbox and wait for it to start
     Create(create::CreateArgs),
     /// List sandboxes, newest first
     Ls {
         #[command(flatten)]
         list: ListArgs,
-        /// Those that are over as well
+        /// Include finished sandboxes
         #[arg(short, long)]
         all: bool,
-        /// Only those that were made with a token of this name or id
+        /// Filter by the name or ID of the creating token
         #[arg(long, value_name = "TOKEN")]
         owner: Option<String>,
     },
     /// Show one sandbox
     Get {
-        /// Id or name
+        /// Sandbox ID or name
         sandbox: String,
     },
-    /// Run a command in a sandbox, and end as it ends
+    /// Run a command in a sandbox and exit with its status
     Exec(exec::ExecArgs),
     /// List the commands of a sandbox, oldest first
     Execs {
-        /// Id or name
+        /// Sandbox ID or name
         sandbox: String,
     },
-    /// Follow a command that was started before; Ctrl-C leaves it running
+    /// Attach to a command's output; Ctrl-C leaves the command running
     Attach {
         #[command(flatten)]
         which: execs::Which,
-        /// Give it our standard input, if it was started with -i; the end of ours is the end of its own
+        /// Forward standard input, including end of file, if the command was started with -i
         #[arg(short = 'i', long)]
         stdin: bool,
-        /// Give it our terminal and all keys, if it was started with -t
+        /// Attach the terminal and forward all keys, if the command was started with -t
         #[arg(short = 't', long)]
         tty: bool,
     },
-    /// End a command with all that it started, or send it a signal
+    /// Stop a command and its child processes, or send it a signal
     Kill {
         #[command(flatten)]
         which: execs::Which,
-        /// Only send this, such as HUP [default: TERM, and KILL 5s later]
+        /// Send only this signal, such as HUP [default: TERM, then KILL after 5s]
         #[arg(short, long)]
         signal: Option<String>,
     },
     /// Copy files and directories into or out of a sandbox
     Cp(cp::CpArgs),
-    /// Save the file system of a sandbox, to start others from
+    /// Save a sandbox's file system as a snapshot for new sandboxes
     Snapshot(snapshot::SnapshotArgs),
-    /// Reach ports of a sandbox from here, or ours from there
+    /// Forward ports between this machine and a sandbox
     Forward(forward::ForwardArgs),
-    /// End the programs of sandboxes, and keep their files
+    /// Stop sandboxes and keep their files
     Stop {
-        /// Ids or names
+        /// Sandbox IDs or names
         #[arg(required = true)]
         sandboxes: Vec<String>,
     },
-    /// Start a sandbox again, with its files
+    /// Start a stopped sandbox with its files
     Start {
-        /// Id or name
+        /// Sandbox ID or name
         sandbox: String,
     },
-    /// Give a sandbox another lifetime, counted from now
+    /// Set a new lifetime for a sandbox, counted from now
     Extend {
-        /// Id or name
+        /// Sandbox ID or name
         sandbox: String,
-        /// Such as 2h, or `forever`
+        /// New lifetime, such as 2h, or `forever`
         #[arg(value_parser = lifetime)]
         lifetime: String,
     },
-    /// Print the output of a sandbox's last command, or of another
+    /// Print the output of a command in a sandbox
     Logs {
-        /// Id or name
+        /// Sandbox ID or name
         sandbox: String,
-        /// Which command, by the id of its exec [default: the last]
+        /// Command ID [default: the latest command]
         #[arg(long, value_name = "ID")]
         exec: Option<String>,
-        /// Its standard error instead of its standard output
+        /// Print standard error instead of standard output
         #[arg(long)]
         stderr: bool,
-        /// Go on until it ends
+        /// Stream output until the command finishes
         #[arg(short, long)]
         follow: bool,
     },
-    /// End sandboxes and remove their files
+    /// Stop sandboxes and delete their files
     Rm {
-        /// Ids or names, whole
+        /// Full sandbox IDs or names
         #[arg(required = true)]
         sandboxes: Vec<String>,
     },
@@ -137,13 +137,11 @@ impl SandboxCommand {
     /// Says where `--timeout` is not what people mean by it.
     pub fn note_timeout(&self, out: &Out) {
         let meant = match self {
-            Self::Create(_) => "the life of a sandbox is limited with --lifetime",
-            Self::Exec(_) => "the time of a command is limited with --time-limit",
+            Self::Create(_) => "use --lifetime to limit how long a sandbox runs",
+            Self::Exec(_) => "use --time-limit to limit how long a command runs",
             _ => return,
         };
-        out.note(&format!(
-            "--timeout is how long to wait for an answer of the server; {meant}"
-        ));
+        out.note(&format!("--timeout applies to server requests; {meant}"));
     }
 
     /// The sandbox it names, and whether it changes something.

@@ -1,4 +1,5 @@
-//! Notes on snapshots and kept files, which lie on one node each. A server that does not say leaves the note out.
+//! Warnings about snapshots, volumes and files that are stored on a single node. Skipped if the server does
+//! not report them.
 
 use prism_api::Op;
 use prism_client::Ask;
@@ -49,7 +50,7 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
     }
     let known = server.ask(Ask::new(Op::NodeGet).at(node)).await;
     if known.is_ok_and(|it| it["labels"][offer::BUCKET] != offer::ALL_SENT) {
-        out.note("`outputs` of its tasks that no bucket has go with it; keep them with: prismctl job files JOB -d DIR");
+        out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }
 
@@ -57,8 +58,6 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
 pub(super) async fn note_absent(what: &str, server: &Server, out: &Out) {
     let is_absent = |node: &Value| node["state"] != "HEALTHY";
     if let Some(names) = names(server, Ask::new(Op::NodeList), is_absent).await {
-        out.note(&format!(
-            "snapshots on nodes that do not answer {what}: {names}"
-        ));
+        out.note(&format!("snapshots on unreachable nodes {what}: {names}"));
     }
 }

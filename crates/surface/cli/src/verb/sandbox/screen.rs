@@ -1,5 +1,5 @@
-//! Output for a terminal that comes late. The sandbox is far ahead of a screen: after Ctrl-C what waits is skipped, as a terminal's own
-//! queue is, and what was printed before an `attach` must not ask the terminal anything, for it would type its answers now.
+//! Handles terminal output that lags behind the sandbox. Ctrl-C discards the backlog. Terminal queries are
+//! stripped from output replayed by `attach`, because the replies would arrive as input.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! `sandbox snapshot`: takes, lists and removes them.
+//! `sandbox snapshot`: create, list and remove snapshots.
 
 use clap::Args;
 use prism_api::{Op, SnapshotView};
@@ -12,21 +12,21 @@ use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed, typed_all};
 use crate::several;
 
-/// Save the file system of a sandbox, to start others from.
+/// Save a sandbox's file system as a snapshot for new sandboxes.
 #[derive(Args, Debug)]
 pub struct SnapshotArgs {
-    /// Id or name; or `rm`, with the snapshots that are to be removed after it
+    /// Sandbox ID or name; or `rm` followed by the snapshots to remove
     #[arg(required_unless_present_any = ["ls", "rm"])]
     pub(super) sandbox: Option<String>,
     #[arg(hide = true, conflicts_with_all = ["ls", "name"])]
     after_rm: Vec<String>,
-    /// What to call it; unique in its namespace
+    /// Snapshot name, unique in its namespace
     #[arg(long, conflicts_with = "ls")]
     name: Option<Name>,
-    /// List what was saved before instead: of this sandbox, or of all
+    /// List the snapshots of this sandbox, or of all sandboxes
     #[arg(long)]
     pub(super) ls: bool,
-    /// Remove snapshots instead, by id or name
+    /// Remove these snapshots, by ID or name
     #[arg(long, value_name = "SNAPSHOT", num_args = 1.., conflicts_with_all = ["sandbox", "ls", "name"])]
     rm: Vec<String>,
 }
@@ -35,8 +35,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
     // Alone, `rm` is the name of a sandbox as it always was.
     if let Some(first) = args.after_rm.first() {
         if args.sandbox.take().as_deref() != Some("rm") {
-            let why =
-                format!("unexpected argument {first:?}; a snapshot gets its name with --name");
+            let why = format!("unexpected argument {first:?}; use --name to name a snapshot");
             return Err(Failure::new(Exit::Usage, Fault::Usage, why));
         }
         args.rm = args.after_rm;
@@ -84,11 +83,11 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
     let saved: SnapshotView = typed(&answer)?;
     out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
     if saved.name.is_some() {
-        let what = "may have the same name, and then only ids tell them apart";
+        let what = "may have the same name, in which case you must use IDs";
         super::on_nodes::note_absent(what, server, out).await;
     }
     out.note(&format!(
-        "start another from it with `prismctl sandbox create --snapshot {}`",
+        "create a sandbox from it with `prismctl sandbox create --snapshot {}`",
         saved.name.unwrap_or(saved.id)
     ));
     Ok(())

@@ -1,4 +1,4 @@
-//! Our terminal handed through to a command: every key goes there, and it is as before when we leave.
+//! Puts the terminal in raw mode for an interactive command and restores it afterwards.
 
 use prism_api::TtySize;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};

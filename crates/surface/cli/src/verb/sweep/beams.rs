@@ -1,4 +1,4 @@
-//! The beams of a sweep as rows: which, in what order, with which columns. The same for the table and for CSV.
+//! Selects and sorts the rows and columns of a sweep's beams (trials), for tables and CSV.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -30,13 +30,13 @@ const OWN: [(&str, Source<'_>); 8] = [
 /// How the rows are made.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
 pub struct ShownArgs {
-    /// Order the beams by this parameter or field of their results: the objective's best first, of others the smallest; `-NAME` the reverse
+    /// Sort beams by this parameter or result field: best first for the objective, otherwise ascending; `-NAME` reverses
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     sort: Option<String>,
-    /// These parameters and fields of results, in this order; also `time`, `memory` and `why`
+    /// Show these parameters and result fields, in this order; also accepts `time`, `memory` and `why`
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     columns: Vec<String>,
-    /// With `repeat`, a row for each seed in the place of means
+    /// With `repeat`, show one row per seed instead of the means
     #[arg(long)]
     pub(super) seeds: bool,
 }

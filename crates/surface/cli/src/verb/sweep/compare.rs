@@ -1,4 +1,4 @@
-//! `sweep compare`: sweeps side by side, wherever each of them ran.
+//! `sweep compare`: show sweeps side by side, whether they ran locally or on a server.
 
 use std::collections::BTreeSet;
 
@@ -150,7 +150,7 @@ fn table(sweeps: &[SweepView]) -> Table {
     }
     row("aggregate", &aggregate);
     row("beams", &|s| Some(counted(s)));
-    row("their time", &|s| Some(human::duration(beams_time(s))));
+    row("beam time", &|s| Some(human::duration(beams_time(s))));
     row("took", &|s| {
         Some(human::duration(s.finished?.since(s.started?)))
     });

@@ -1,4 +1,4 @@
-//! Why the best of a sweep may not be the best, as far as its beams show.
+//! Warns when a sweep's results suggest that its best beam is unreliable.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
         let near = prism_spec::nearest_metric(metric, result)?;
         Some((
             beam.index,
-            format!("it printed no {metric}, and cannot be best; did you mean {near}?"),
+            format!("it printed no {metric}, so it cannot be ranked; did you mean {near}?"),
         ))
     };
     let mut done = sweep
@@ -71,9 +71,9 @@ fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
         let why = match beam.result.as_ref().and_then(|result| result.get(metric)) {
             None => format!("it printed no {metric}"),
             Some(value) if value.is_null() || number(value).is_some() => return None,
-            Some(_) => format!("its {metric} is no number"),
+            Some(_) => format!("its {metric} is not a number"),
         };
-        Some((beam.index, format!("{why}, so it cannot be best")))
+        Some((beam.index, format!("{why}, so it cannot be ranked")))
     })
 }
 
@@ -113,7 +113,7 @@ fn cut_off(sweep: &SweepView) -> Option<String> {
         ""
     };
     (!beams.is_empty()).then(|| format!(
-        "cut off by a budget or `finish`, and so compared with less done than others: beam {}{more}; such beams do not run again, but in a new sweep (--new)",
+        "cut off by a budget or `finish`, and so ranked on partial results: beam {}{more}; to rerun these beams, start a new sweep (--new)",
         beams[..beams.len().min(NAMED_MAX)].join(", ")
     ))
 }
@@ -158,7 +158,7 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
         ));
     }
     (!names.is_empty()).then(|| format!(
-        "{metric} is the same whatever {} is, and of equals the first is best; does the program get and use it ({{args}}, params.json)?",
+        "{metric} does not change with {}, and ties go to the first beam; does the program receive and use its parameters ({{args}}, params.json)?",
         names.join(" or ")
     ))
 }
@@ -182,7 +182,7 @@ pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
         .iter()
         .filter(|beam| counts(beam) && has_value(beam));
     (sweep.pending.is_empty() && valued.all(has_lagged)).then(|| format!(
-        "no beam ran to its end with a value: those that had the others stopped diverged or failed afterwards, and beam {} is best only of those that were stopped; run it anew without their points, or with a later `first`",
+        "no beam completed with a value: the leading beams diverged or failed after the others were stopped early, so beam {} is only the best of the stopped beams; rerun without the failing points, or with a later `first`",
         best.index
     ))
 }
@@ -207,7 +207,7 @@ fn stopped_best(sweep: &SweepView) -> Option<String> {
     };
     let (value, beam) = valued.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
     Some(format!(
-        "the best beam was stopped early; of those that ran to their end beam {beam} is best, with {}={value}",
+        "the best beam was stopped early; among completed beams, beam {beam} is best, with {}={value}",
         objective.metric
     ))
 }

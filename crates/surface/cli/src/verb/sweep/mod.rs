@@ -1,4 +1,4 @@
-//! `sweep`: parameter sweeps.
+//! `sweep`: submit and manage parameter sweeps.
 
 mod beams;
 mod compare;
@@ -26,7 +26,7 @@ use crate::output::{Out, human};
 use crate::server::{Server, typed};
 use crate::spec_file;
 
-/// Submit parameter sweeps to a server and look at them.
+/// Submit and manage parameter sweeps.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -37,6 +37,7 @@ Examples:
   prismctl sweep extend digits-learning-rate --points 12
   prismctl sweep finish digits-learning-rate
 
+A beam is one trial of a sweep.
 Without a server, `prismctl run FILE` runs a sweep on this machine.")]
 pub enum SweepCommand {
     /// Submit a sweep file, wait for it, and print its result
@@ -48,58 +49,58 @@ pub enum SweepCommand {
         #[command(flatten)]
         which: WhichArgs,
     },
-    /// Show one sweep with all its beams
+    /// Show a sweep and all its beams (trials)
     Get {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
         #[command(flatten)]
         shown: ShownArgs,
     },
-    /// List the files that beams have left, or fetch them
+    /// List or download the output files of beams
     Files(job::files::FilesArgs),
-    /// Write one HTML file with its beams, plots and their pictures
+    /// Write a self-contained HTML report with results, plots and output images
     Report {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
-        /// Where to [default: NAME.html]
+        /// Output file [default: NAME.html]
         file: Option<PathBuf>,
     },
-    /// Show sweeps side by side: the best of each, and what it took
+    /// Compare the best results and run times of sweeps
     Compare {
-        /// Ids or names
+        /// Sweep IDs or names
         #[arg(num_args = 2.., required = true, value_name = "SWEEP")]
         sweeps: Vec<String>,
     },
-    /// Add points to a sweep, run only those, and print the result of all
+    /// Add points to a sweep, run them and print the combined result
     Extend {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
-        /// Its file, with more values or points in it
+        /// Sweep file with additional values or points
         #[arg(required_unless_present = "points", conflicts_with = "points")]
         file: Option<PathBuf>,
-        /// So many more points of its own search
+        /// Number of points to add using the sweep's search method
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
         points: Option<u32>,
-        /// Only add them, and print its id
+        /// Print the sweep ID and return without waiting
         #[arg(short, long)]
         detach: bool,
     },
-    /// End the beams now with what they have reached, and run the aggregate over that
+    /// Stop all beams now, keep their latest metrics and run the aggregate step
     Finish {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
     },
-    /// End a sweep; beams that have completed keep their result
+    /// Cancel a sweep; completed beams keep their results
     Cancel {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
     },
-    /// Go on with a sweep after a pause
+    /// Resume a paused sweep
     Resume {
-        /// Id or name
+        /// Sweep ID or name
         sweep: String,
     },
-    /// Remove sweeps that are over, with their results and output
+    /// Remove finished sweeps with their results and output
     Rm(job::RemoveArgs),
 }
 
@@ -125,10 +126,10 @@ impl SweepCommand {
 pub struct SweepRunArgs {
     /// Sweep file in YAML, JSON or TOML; `-` is standard input
     file: PathBuf,
-    /// Only submit it, and print its id
+    /// Print the sweep ID and return without waiting
     #[arg(short, long)]
     detach: bool,
-    /// Let it wait for a machine that can run it, where none of those there can
+    /// Wait for a suitable node instead of failing if no current node can run the work
     #[arg(long)]
     queue: bool,
 }
@@ -170,7 +171,7 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             };
             out.note(&extended(&typed(&answer)?));
             if points.is_some() {
-                out.note("they run the script and files as these were submitted");
+                out.note("the new points use the originally submitted script and files");
             }
             super::run::note_unseen(&answer, !server.is_embedded);
             let exit = until_over(&answer, detach, server, out).await?;
@@ -221,7 +222,7 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
     let mut submission = spec_file::submission(file)?;
     if submission.spec.sweep().is_none() {
         return Err(
-            Failure::usage(format!("{} holds a job, not a sweep", file.display()))
+            Failure::usage(format!("{} defines a job, not a sweep", file.display()))
                 .next(format!("prismctl job submit {}", file.display())),
         );
     }
@@ -262,7 +263,7 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
     drop(follow);
     if over.is_none() {
         if !server.is_embedded {
-            out.note(&format!("no longer waiting; the sweep goes on: prismctl job wait {id}, then prismctl sweep get {id}"));
+            out.note(&format!("no longer waiting; the sweep continues: prismctl job wait {id}, then prismctl sweep get {id}"));
         }
         return Ok(Exit::Interrupted);
     }
@@ -270,10 +271,10 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
     one(&answer, out)?;
     let sweep: SweepView = typed(&answer)?;
     if sweep.counts.failed > 0 && server.is_embedded {
-        out.note("`prismctl run` of its file runs only what failed");
+        out.note("to retry only the failures, use `prismctl run` with the sweep file");
     } else if sweep.counts.failed > 0 {
         out.note(&format!(
-            "run only what failed again: prismctl job retry {}",
+            "retry only the failures: prismctl job retry {}",
             sweep.id
         ));
     }

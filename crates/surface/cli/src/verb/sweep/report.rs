@@ -1,4 +1,4 @@
-//! `sweep report`: one HTML file that needs nothing else and runs no script.
+//! `sweep report`: write a self-contained HTML report without scripts.
 
 use base64::Engine;
 use prism_api::{BeamStatus, Op, SweepView};
@@ -168,7 +168,10 @@ async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure>
                 continue;
             }
             let (name, Some(left)) = (text(&file.path), room.checked_sub(file.size)) else {
-                figures += &format!("<p>no room for {}</p>", text(&file.path));
+                figures += &format!(
+                    "<p>{} omitted: the report reached its size limit</p>",
+                    text(&file.path)
+                );
                 continue;
             };
             room = left;

@@ -1,4 +1,4 @@
-//! A sweep with `repeat`, as one row for each point: means, and spreads as `FIELD_std`.
+//! Summarises a sweep with `repeat` as one row per point: means, and standard deviations as `FIELD_std`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A sweep, and a list of them, as people see it.
+//! Formats a sweep or a list of sweeps for display.
 
 use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use serde_json::Value;
@@ -26,7 +26,7 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
     if !matches!(out.format, Format::Table | Format::Csv) {
         if *shown != ShownArgs::default() {
             return Err(Failure::usage(
-                "--sort and --columns go with a table and with -o csv",
+                "--sort and --columns require table or CSV output",
             ));
         }
         return out.doc(answer, Table::fields);
@@ -43,7 +43,7 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
     if out.format == Format::Csv {
         // What has no place among rows of beams.
         let left = sweep.pending.len() as u64;
-        let left = (left > 0).then(|| format!("{} not over yet", human::plural(left, "beam")));
+        let left = (left > 0).then(|| format!("{} not finished yet", human::plural(left, "beam")));
         let last = aggregate(&sweep).map(|said| format!("aggregate: {said}"));
         [&left, &sweep.message, &last]
             .into_iter()
@@ -58,11 +58,8 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
     }
     let mut fields = fields(&sweep);
     if hidden > 0 {
-        let more = human::plural(hidden as u64, "more field");
-        fields.row([
-            "not shown",
-            &format!("{more} of results: --columns, -o csv"),
-        ]);
+        let more = human::plural(hidden as u64, "more result field");
+        fields.row(["not shown", &format!("{more}; use --columns or -o csv")]);
     }
     out.table(&fields)
 }
@@ -107,7 +104,7 @@ pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
 pub(super) fn counted(sweep: &SweepView) -> String {
     let (over, left) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
     let mut text = format!(
-        "{} of {} over",
+        "{} of {} finished",
         human::count(over),
         human::count(over + left)
     );
@@ -134,7 +131,7 @@ pub(super) fn counted(sweep: &SweepView) -> String {
         (ended(BeamStatus::EarlyStopped), "stopped early"),
         (
             ended(BeamStatus::Withdrawn),
-            "withdrawn for what came of their longer runs",
+            "withdrawn based on their longer runs",
         ),
         (ended(BeamStatus::Failed), "failed"),
         (ended(BeamStatus::Cancelled), "cancelled"),
@@ -231,7 +228,7 @@ fn fields(sweep: &SweepView) -> Table {
     if sweep.truncated {
         t.row([
             "not shown",
-            "all beams: they are too many for one answer; prismctl job results prints each",
+            "some beams, because the response is too large; list all with prismctl job results",
         ]);
     }
     if let Some(best) = &sweep.best {

@@ -1,4 +1,4 @@
-//! `token`: who may ask the server.
+//! `token`: create and list API access tokens.
 
 mod revoke;
 
@@ -16,13 +16,13 @@ use prism_client::Ask;
 /// What a token may do; each role may do what the ones before it may.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum RoleArg {
-    /// Look
+    /// Read-only access
     Viewer,
     /// Run jobs, sweeps and sandboxes
     Submitter,
-    /// Run the machines as well: nodes, images
+    /// Also manage nodes and images
     Operator,
-    /// Hand out tokens as well
+    /// Full access, including creating tokens
     Admin,
 }
 
@@ -37,7 +37,7 @@ impl From<RoleArg> for Role {
     }
 }
 
-/// Make and revoke access tokens.
+/// Create, list and revoke access tokens.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
@@ -47,32 +47,32 @@ Examples:
   prismctl token ls
   prismctl token revoke 01k8z3v6m0000000000000000a")]
 pub enum TokenCommand {
-    /// Make a token; its text is printed once and kept nowhere
+    /// Create a token; it is shown only once
     Create {
-        /// What it is for
+        /// Token name, describing its purpose
         name: String,
-        /// What it may do
+        /// Role to grant
         #[arg(long, value_enum, default_value = "submitter")]
         role: RoleArg,
-        /// Only in this namespace; may be repeated [default: in all]
+        /// Restrict access to this namespace; may be repeated [default: all]
         #[arg(long = "namespace", value_name = "NAME")]
         namespace: Vec<Name>,
-        /// Only to these things; may be repeated [default: to all]
+        /// Restrict access to this resource type; may be repeated [default: all]
         #[arg(long = "resource", value_name = "RESOURCE", value_parser = words(Noun::ALL))]
         resources: Vec<Noun>,
-        /// Only so; may be repeated [default: in every way of the role]
+        /// Restrict access to this action; may be repeated [default: all that the role allows]
         #[arg(long = "verb", value_name = "VERB", value_parser = words(Verb::ALL))]
         verbs: Vec<Verb>,
-        /// How long it is good [default: for ever]
+        /// Validity period, such as 90d [default: never expires]
         #[arg(long, value_name = "TIME", value_parser = duration_text)]
         expires_in: Option<String>,
-        /// It may run jobs with `isolation: none` or `volumes`, and so do all that the account of such a node may
+        /// Allow jobs with `isolation: none` or host `volumes`, which grants the full access of the node's user account
         #[arg(long)]
         allow_plain: bool,
     },
     /// List the tokens, without their secrets
     Ls(WatchArgs),
-    /// Revoke a token at once, and those that were made with it; its work goes on
+    /// Revoke a token and the tokens created with it; its running work continues
     Revoke(revoke::RevokeArgs),
 }
 
@@ -150,17 +150,17 @@ fn created(answer: &Value, out: &Out) -> Result<(), Failure> {
     }
     let text = t.token.ok_or_else(|| {
         Failure::defect(format!(
-            "token {} was made before; its text is shown only once",
+            "token {} was already created; its secret is shown only once",
             t.id
         ))
         .because(prism_types::Reason::WrongState, "")
         .next(format!(
-            "prismctl token revoke {}, then make a new one",
+            "prismctl token revoke {}, then create a new one",
             t.id
         ))
     })?;
     out.note(&format!(
-        "token {} ({}, {}); it is shown only this once",
+        "token {} ({}, {}); it is shown only once",
         t.id, t.name, t.role
     ));
     out.print(&format!("{text}\n"))
@@ -173,9 +173,9 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("role", Column::Whole),
         ("for", Column::Cut),
         ("age", Column::Right),
-        ("good until", Column::Whole),
+        ("expires", Column::Whole),
         ("plain", Column::Extra),
-        ("made by", Column::Extra),
+        ("created by", Column::Extra),
     ]);
     let now = now();
     for token in typed_all::<TokenView>(items)? {
@@ -185,7 +185,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             token.role.to_string(),
             scope_of(&token),
             human::age(token.created, now),
-            token.expires.map_or("for ever".to_owned(), human::moment),
+            token.expires.map_or("never".to_owned(), human::moment),
             token
                 .allow_plain
                 .filter(|may| *may)
@@ -206,9 +206,9 @@ fn scope_of(token: &TokenView) -> String {
     let nouns = token.resources.as_deref().map(texts);
     let what = match (verbs, nouns) {
         (None, None) => None,
-        (Some(verbs), None) => Some(format!("{verbs} of all")),
+        (Some(verbs), None) => Some(format!("{verbs} on all")),
         (None, Some(nouns)) => Some(nouns),
-        (Some(verbs), Some(nouns)) => Some(format!("{verbs} of {nouns}")),
+        (Some(verbs), Some(nouns)) => Some(format!("{verbs} on {nouns}")),
     };
     let spaces = token.namespaces.as_ref();
     let spaces = spaces.map(|all| joined(all.iter().map(ToString::to_string).collect()));

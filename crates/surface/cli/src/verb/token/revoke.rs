@@ -1,4 +1,4 @@
-//! `token revoke`, which also says what became of the tokens and the work that came from it.
+//! `token revoke`: revoke a token and report the effect on the tokens and work it created.
 
 use clap::Args;
 use prism_api::{Op, Role, TokenView};
@@ -13,12 +13,12 @@ use crate::server::{Server, typed};
 /// Names in one sentence.
 const NAMED: usize = 8;
 
-/// A token that is to go.
+/// Revoke a token and the tokens created with it; its running work continues.
 #[derive(Args, Debug)]
 pub struct RevokeArgs {
-    /// Its whole id, or the token itself
+    /// Full token ID, or the token itself
     id: String,
-    /// What becomes of the tokens and join tokens that were made with it [default: revoke; keep for a server's own token]
+    /// What to do with tokens and join tokens created with this token [default: revoke; keep for a server's own token]
     #[arg(long, value_name = "WHAT", value_parser = ["revoke", "keep"])]
     made: Option<String>,
 }
@@ -35,7 +35,7 @@ pub(super) async fn run(args: &RevokeArgs, server: &Server, out: &Out) -> Result
     let Some((before, after)) = before.as_ref().zip(after) else {
         let made = before.iter().flatten().filter(is_made);
         if let Some(names) = names(made.map(|t| &*t.name)) {
-            out.note(&format!("made with it, and revoked too unless it was a server's own or --made says otherwise: {names}"));
+            out.note(&format!("tokens it created, also revoked unless it was a server's own token or --made keep was used: {names}"));
         }
         return Ok(());
     };
@@ -45,13 +45,11 @@ pub(super) async fn run(args: &RevokeArgs, server: &Server, out: &Out) -> Result
     let gone: Vec<&TokenView> = gone.collect();
     let with_it = gone.iter().filter(|t| t.id.to_string() != id);
     if let Some(names) = names(with_it.map(|t| &*t.name)) {
-        out.note(&format!(
-            "revoked with it, as they were made with it: {names}"
-        ));
+        out.note(&format!("also revoked the tokens it created: {names}"));
     }
     if let Some(names) = names(after.iter().filter(is_made).map(|t| &*t.name)) {
         out.note(&format!(
-            "made with it, and still good: {names}; they go with no other token from now on"
+            "tokens it created that are still valid: {names}; these must now be revoked individually"
         ));
     }
     // Makers are on record only since this version.
@@ -63,7 +61,7 @@ pub(super) async fn run(args: &RevokeArgs, server: &Server, out: &Out) -> Result
         .filter(|t| t.owner_token.is_none() && old.is_some_and(|old| old.created < t.created));
     if let Some(names) = names(unknown.map(|t| &*t.name)) {
         out.note(&format!(
-            "still good, and made after it by nobody on record: {names}"
+            "newer tokens with no recorded creator are still valid: {names}"
         ));
     }
     for token in gone.into_iter().take(NAMED) {
@@ -111,7 +109,7 @@ async fn note_work(token: &TokenView, server: &Server, out: &Out) {
             if sandboxes == 1 { "" } else { "es" }
         );
         out.note(&format!(
-            "the work of {name} goes on: {jobs} and {sandboxes}; see prismctl job ls --owner {id}, and sandbox ls likewise"
+            "work started by {name} continues: {jobs} and {sandboxes}; see prismctl job ls --owner {id}, or sandbox ls with the same flag"
         ));
     }
 }

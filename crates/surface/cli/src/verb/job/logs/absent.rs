@@ -1,4 +1,4 @@
-//! Tasks of a job whose output need not be asked for: each would take a request, or a wait for its node.
+//! Finds tasks whose output is unavailable, to avoid a request or a node timeout for each.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `job logs --all` and `--out`: what every task printed, in the order of their numbers, as `parallel -k` has it.
+//! `job logs --all` and `--out`: the output of every task in index order, like `parallel -k`.
 
 use std::fs::File;
 use std::path::Path;
@@ -118,7 +118,7 @@ impl Reader<'_> {
             .count();
         if others > 0 {
             self.out.note(&format!(
-                "{} also has {} of another job",
+                "{} also contains {} from another job",
                 folder.display(),
                 human::plural(others as u64, "file")
             ));
@@ -183,7 +183,7 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     reader.note_others(total);
     if !args.follow && !job.status.is_final() {
         out.note(&format!(
-            "the job is not over{}",
+            "the job has not finished{}",
             crate::verb::job::or_follow(server)
         ));
     }
@@ -192,7 +192,10 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     }
     partial |= note_cut(server, &reader.id, out).await;
     if missing > 0 {
-        out.note(&format!("without {}", human::plural(missing, "task")));
+        out.note(&format!(
+            "output is missing for {}",
+            human::plural(missing, "task")
+        ));
     }
     Ok(match missing > 0 || partial {
         true => Exit::Partial,
@@ -217,7 +220,7 @@ async fn note_retried(
     retried += job.counts.total.saturating_sub(job.counts.done());
     if retried > 0 {
         out.note(&format!(
-            "{} taken up again meanwhile, and that output is missing; for all of it: prismctl job logs {id} --all --follow",
+            "{} restarted in the meantime, so some output is missing; to see all of it: prismctl job logs {id} --all --follow",
             human::plural(retried, "task")
         ));
     }
@@ -242,7 +245,7 @@ async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
         if count > 0 {
             let tasks = human::plural(count, "task");
             out.note(&format!(
-                "{tasks} {how}, and may not have printed all: prismctl job results {id}"
+                "{tasks} {how}, so the output may be incomplete: prismctl job results {id}"
             ));
         }
     }
@@ -279,7 +282,7 @@ async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<Copied, 
             std::fs::rename(&new, path).map_err(fail)?
         }
         Ok(_) => reader.out.note(&format!(
-            "{} stays; what is left is in {}",
+            "{} is unchanged; the partial output is in {}",
             path.display(),
             new.display()
         )),
@@ -287,9 +290,9 @@ async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<Copied, 
             std::fs::remove_file(&new).map_err(fail)?;
             if new != path {
                 let path = path.display();
-                reader.out.note(&format!(
-                    "{path} stays as it was, and may be of another job"
-                ));
+                reader
+                    .out
+                    .note(&format!("{path} is unchanged and may be from another job"));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Tasks that are followed side by side and printed one after the other.
+//! Buffers the output of concurrently followed tasks so that it prints in order.
 
 use std::cell::Cell;
 use std::fs::File;

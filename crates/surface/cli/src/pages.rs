@@ -80,6 +80,50 @@ pub fn near(word: &str) -> Option<&'static str> {
         .or_else(|| nearest(&lower, codes().map(|(_, name)| name)))
 }
 
+/// Replaces each Markdown link in an error page with its label, followed by where to find the target.
+pub fn plain_links(page: &str) -> String {
+    let mut plain = String::with_capacity(page.len());
+    let mut rest = page;
+    while let Some((before, after)) = rest.split_once('[') {
+        plain.push_str(before);
+        let is_in_code = !plain.matches('`').count().is_multiple_of(2);
+        match split_link(after).filter(|_| !is_in_code) {
+            Some((label, target, tail)) => {
+                plain.push_str(&plain_link(label, target));
+                rest = tail;
+            }
+            None => {
+                plain.push('[');
+                rest = after;
+            }
+        }
+    }
+    plain + rest
+}
+
+/// Splits the text after a link's opening bracket into label, target and remainder.
+fn split_link(text: &str) -> Option<(&str, &str, &str)> {
+    let (label, rest) = text.split_once(']')?;
+    let (target, rest) = rest.strip_prefix('(')?.split_once(')')?;
+    Some((label, target, rest))
+}
+
+fn plain_link(label: &str, target: &str) -> String {
+    let file = target.split('#').next().unwrap_or(target);
+    let code = file.trim_end_matches(".md");
+    if file.is_empty() || label.trim_matches('`') == code {
+        label.to_owned()
+    } else if looks_like_code(code) {
+        format!("{label} (`prismctl explain {code}`)")
+    } else if let Some(path) = file.strip_prefix("../../") {
+        format!("{label} ({path})")
+    } else if let Some(path) = file.strip_prefix("../") {
+        format!("{label} (docs/{path})")
+    } else {
+        format!("{label} ({target})")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,5 +167,25 @@ mod tests {
         assert_eq!(near("PRISM-T03"), Some("PRISM-T003"));
         assert_eq!(near("out_of_memry"), Some("out_of_memory"));
         assert!(looks_like_code("prism-x") && !looks_like_code("01k8"));
+    }
+
+    #[test]
+    fn links_are_printed_as_plain_text() {
+        for (markdown, plain) in [
+            (
+                "See [a\nb](../how-to/backup.md#c).",
+                "See a\nb (docs/how-to/backup.md).",
+            ),
+            ("[a](../../SECURITY.md), [b](#c)", "a (SECURITY.md), b"),
+            ("[PRISM-T003](PRISM-T003.md)", "PRISM-T003"),
+            ("[a](PRISM-T003.md)", "a (`prismctl explain PRISM-T003`)"),
+            ("[a](https://example.org/#b)", "a (https://example.org/#b)"),
+            ("`f[0](x)` [a] (b) [", "`f[0](x)` [a] (b) ["),
+        ] {
+            assert_eq!(plain_links(markdown), plain);
+        }
+        for (code, page) in ALL {
+            assert!(!plain_links(page).contains("]("), "{code}");
+        }
     }
 }

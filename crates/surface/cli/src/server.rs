@@ -258,7 +258,7 @@ impl Server {
             Reason::Overloaded => "try again shortly; check resource usage with: prismctl info".to_owned(),
             Reason::NotLeader => "try again; check the server's health with: prismctl info".to_owned(),
             Reason::Timeout => "try again".to_owned(),
-            Reason::Unsupported => "prismctl doctor".to_owned(),
+            Reason::Unsupported => unsupported_advice(noun)?.to_owned(),
             Reason::Internal => "search the server's log for the request ID, or run prismctl doctor".to_owned(),
             _ => return None,
         })
@@ -379,6 +379,16 @@ pub fn now() -> TimeMs {
     TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
+/// The next step when a server lacks a feature. `doctor` checks what a machine can run, so it
+/// does not help with cluster settings.
+fn unsupported_advice(noun: &str) -> Option<&'static str> {
+    match noun {
+        "join token" => Some("restart the server with --serf IP:4200 so that nodes can join"),
+        "job" | "sweep" | "sandbox" | "image" | "volume" => Some("prismctl doctor"),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -414,5 +424,21 @@ mod tests {
             why: "y".into(),
         };
         assert_eq!(Failure::from(wrong).exit(), Exit::Usage);
+    }
+
+    #[test]
+    fn cluster_settings_are_not_referred_to_doctor() {
+        let advice = |line: &str| {
+            let words: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
+            unsupported_advice(crate::cli::Cli::read(&words).unwrap().command.about().noun)
+        };
+        assert!(
+            advice("prismctl server join-token")
+                .unwrap()
+                .contains("--serf")
+        );
+        assert_eq!(advice("prismctl ca rotate"), None);
+        assert_eq!(advice("prismctl peer key ls"), None);
+        assert_eq!(advice("prismctl sandbox create"), Some("prismctl doctor"));
     }
 }

@@ -13,7 +13,9 @@ pub enum Column {
     Right,
     /// Cut with `…` when the table is too wide: names, messages, commands.
     Cut,
-    /// Left out when the table is too wide, the last one first: what is told elsewhere as well. Whole otherwise.
+    /// Shortened by whole words, so that no value is cut in the middle. The first word always stays.
+    Words,
+    /// Secondary: shown in full if it fits, otherwise dropped. Earlier columns have priority.
     Extra,
     /// As [`Column::Extra`], aligned to the right.
     ExtraRight,
@@ -25,6 +27,10 @@ const GAP: usize = 2;
 const LINES_MAX: usize = 8;
 /// A cut column keeps at least so many columns, if it has as many.
 const KEEP: usize = 8;
+/// Secondary columns are dropped before a [`Column::Words`] column gets narrower than this.
+const KEEP_WORDS: usize = 24;
+/// Minimum width of a cut column once all secondary columns are dropped.
+const KEEP_MIN: usize = 4;
 
 /// Rows under headers. Cells are escaped here, so callers pass what the server said.
 #[derive(Clone, Debug)]
@@ -34,6 +40,8 @@ pub struct Table {
     headers: bool,
     /// Rows whose last cell goes on in further lines instead of being cut.
     whole: BTreeSet<usize>,
+    /// Rows whose cells are never cut, whatever their column.
+    uncut: BTreeSet<usize>,
 }
 
 impl Table {
@@ -59,6 +67,7 @@ impl Table {
             rows: vec![head],
             headers: true,
             whole: BTreeSet::new(),
+            uncut: BTreeSet::new(),
         }
     }
 
@@ -69,6 +78,7 @@ impl Table {
             rows: Vec::new(),
             headers: false,
             whole: BTreeSet::new(),
+            uncut: BTreeSet::new(),
         }
     }
 
@@ -97,11 +107,18 @@ impl Table {
         self.row(cells);
     }
 
+    /// Adds a row whose cells are never cut.
+    pub fn row_uncut<S: AsRef<str>>(&mut self, cells: impl IntoIterator<Item = S>) {
+        self.uncut.insert(self.rows.len());
+        self.row(cells);
+    }
+
     /// Adds the rows of a table with the same columns.
     pub fn append(&mut self, more: Self) {
         let more = more.without_headers();
         let before = self.rows.len();
         self.whole.extend(more.whole.iter().map(|n| before + n));
+        self.uncut.extend(more.uncut.iter().map(|n| before + n));
         self.rows.extend(more.rows);
     }
 
@@ -111,6 +128,7 @@ impl Table {
         if self.headers {
             self.rows.remove(0);
             self.whole = self.whole.iter().map(|n| n - 1).collect();
+            self.uncut = self.uncut.iter().map(|n| n - 1).collect();
             self.headers = false;
         }
         self
@@ -143,12 +161,13 @@ impl Table {
                         rest = text::lines(cell, *w, LINES_MAX);
                         rest.remove(0)
                     }
+                    false if *column == Column::Words => text::fit_words(cell, *w),
                     false => text::fit(cell, *w),
                 };
                 let pad = w - text::width(&cell);
                 let (before, after) = match column {
                     Column::Right | Column::ExtraRight => (pad, 0),
-                    Column::Whole | Column::Cut | Column::Extra => (0, pad),
+                    Column::Whole | Column::Cut | Column::Words | Column::Extra => (0, pad),
                 };
                 line.extend(std::iter::repeat_n(' ', gap + before));
                 match paint(&cell).filter(|_| n > 0 || !self.headers) {
@@ -171,7 +190,15 @@ impl Table {
         out
     }
 
-    /// The width of each column: natural, and less for the widest cut columns while the whole is too wide.
+    /// The number of columns that are dropped at this terminal width.
+    pub fn dropped_columns(&self, width: Option<usize>) -> usize {
+        let both = self.widths(None).into_iter().zip(self.widths(width));
+        both.filter(|(natural, shown)| *natural > 0 && *shown == 0)
+            .count()
+    }
+
+    /// The width of each column; 0 for a dropped one. If the essential columns do not fit, the table
+    /// exceeds `limit`: a wrapped line is better than a truncated ID or number.
     fn widths(&self, limit: Option<usize>) -> Vec<usize> {
         let mut widths = vec![0; self.columns.len()];
         for row in &self.rows {
@@ -182,42 +209,65 @@ impl Table {
         let Some(limit) = limit else {
             return widths;
         };
-        let room = |widths: &[usize]| {
-            let shown = widths.iter().filter(|w| **w > 0).count();
-            limit.saturating_sub(GAP * shown.saturating_sub(1))
-        };
-        // What may be left out goes before anything whole is touched.
-        let extra = |c: Column| matches!(c, Column::Extra | Column::ExtraRight);
-        let mut extras: Vec<usize> = (0..widths.len())
-            .filter(|i| extra(self.columns[*i]))
-            .collect();
-        loop {
-            let mut tight = widths.clone();
-            self.shrink(&mut tight, room(&widths), KEEP, |c| c == Column::Cut);
-            if tight.iter().sum::<usize>() <= room(&widths) {
-                return tight;
-            }
-            match extras.pop() {
-                Some(i) => widths[i] = 0,
-                None => break,
+        let mut preferred = widths.clone();
+        let mut minimum = widths.clone();
+        let mut extras = Vec::new();
+        for (i, column) in self.columns.iter().enumerate() {
+            let keep = match column {
+                Column::Whole | Column::Right => continue,
+                Column::Cut => KEEP,
+                Column::Words => KEEP_WORDS,
+                Column::Extra | Column::ExtraRight => {
+                    extras.push(i);
+                    preferred[i] = 0;
+                    continue;
+                }
+            };
+            minimum[i] = self.minimum_width(i).min(widths[i]);
+            preferred[i] = keep.clamp(minimum[i], widths[i]);
+        }
+        for i in extras {
+            preferred[i] = widths[i];
+            if total_width(&preferred) > limit {
+                (preferred[i], widths[i]) = (0, 0);
             }
         }
-        let limit = room(&widths);
-        self.shrink(&mut widths, limit, KEEP, |c| c == Column::Cut);
-        // Nothing may wrap: when that was not enough, every column gives.
-        self.shrink(&mut widths, limit, 1, |_| true);
+        shrink(&mut widths, &preferred, limit);
+        shrink(&mut widths, &minimum, limit);
         widths
     }
 
-    fn shrink(&self, widths: &mut [usize], room: usize, keep: usize, may: impl Fn(Column) -> bool) {
-        while widths.iter().sum::<usize>() > room {
-            let widest = (0..widths.len())
-                .filter(|i| may(self.columns[*i]) && widths[*i] > keep)
-                .max_by_key(|i| widths[*i]);
-            match widest {
-                Some(i) => widths[i] -= 1,
-                None => return,
+    /// The narrowest that a [`Column::Cut`] or [`Column::Words`] column may become.
+    fn minimum_width(&self, column: usize) -> usize {
+        let needed = self.rows.iter().enumerate().map(|(n, row)| {
+            let cell = &row[column];
+            if self.uncut.contains(&n) {
+                text::width(cell)
+            } else if self.columns[column] == Column::Words {
+                text::width(cell.split(' ').next().unwrap_or_default()) + text::width(" …")
+            } else {
+                0
             }
+        });
+        needed.fold(KEEP_MIN, usize::max)
+    }
+}
+
+/// The width of a line, including the gaps between visible columns.
+fn total_width(widths: &[usize]) -> usize {
+    let shown = widths.iter().filter(|w| **w > 0).count();
+    widths.iter().sum::<usize>() + GAP * shown.saturating_sub(1)
+}
+
+/// Narrows the widest columns until the line fits or every column is at its floor.
+fn shrink(widths: &mut [usize], floors: &[usize], limit: usize) {
+    while total_width(widths) > limit {
+        let widest = (0..widths.len())
+            .filter(|i| widths[*i] > floors[*i])
+            .max_by_key(|i| widths[*i]);
+        match widest {
+            Some(i) => widths[i] -= 1,
+            None => return,
         }
     }
 }
@@ -294,9 +344,16 @@ mod tests {
         for w in 0..90 {
             let shown = sample().render(Some(w), |_| None);
             assert!(
-                w < 13 || shown.lines().all(|l| text::width(l) <= w),
+                shown.lines().all(|l| text::width(l) <= w.max(68)),
                 "{w}:\n{shown}"
             );
+            for whole in [
+                "01k8z3v6m0000000000000000a",
+                "PARTIALLY_COMPLETED",
+                "1000000",
+            ] {
+                assert!(shown.contains(whole), "{w}:\n{shown}");
+            }
         }
     }
 
@@ -332,5 +389,18 @@ mod tests {
             painted.replace("\x1b[31m", "").replace("\x1b[0m", ""),
             plain
         );
+    }
+
+    #[test]
+    fn values_are_not_cut_in_the_middle() {
+        let mut t = Table::new([("best", Column::Words)]);
+        t.row(["accuracy=0.9667 at lr=0.003"]);
+        assert_eq!(t.render(Some(25), |_| None), "BEST\naccuracy=0.9667 at …\n");
+        assert_eq!(t.render(Some(5), |_| None), "BEST\naccuracy=0.9667 …\n");
+
+        let mut t = Table::new([("a", Column::Cut)]);
+        t.row(["a long description"]);
+        t.row_uncut(["0.001235"]);
+        assert_eq!(t.render(Some(5), |_| None), "A\na long …\n0.001235\n");
     }
 }

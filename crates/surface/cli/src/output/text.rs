@@ -118,6 +118,15 @@ pub fn lines(s: &str, columns: usize, most: usize) -> Vec<String> {
     lines
 }
 
+/// Like [`fit`], but cuts between words where possible.
+pub fn fit_words(s: &str, columns: usize) -> String {
+    let cut = fit(s, columns);
+    match cut.rsplit_once(' ') {
+        Some((words, _)) if width(s) > columns => format!("{words} …"),
+        _ => cut,
+    }
+}
+
 /// A page of Markdown with its paragraphs and items filled to `columns`.
 pub fn page(markdown: &str, columns: usize) -> String {
     let mut parts: Vec<String> = Vec::new();

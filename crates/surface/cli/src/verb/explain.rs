@@ -39,8 +39,8 @@ impl ExplainArgs {
         if let Some((code, page)) = pages::find(&self.subject) {
             let printed = match out.format {
                 Format::Table => match out.width() {
-                    Some(columns) => out.print(&text::page(page, columns)),
-                    None => out.print(page),
+                    Some(columns) => out.print(&text::page(&pages::plain_links(page), columns)),
+                    None => out.print(&pages::plain_links(page)),
                 },
                 _ => out.doc(&json!({"code": code, "page": page}), Table::fields),
             };

@@ -312,8 +312,8 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("disk", Column::Whole),
         ("instances", Column::Whole),
         ("sandboxes", Column::Whole),
-        ("jobs", Column::Right),
-        ("age", Column::Right),
+        ("jobs", Column::ExtraRight),
+        ("age", Column::ExtraRight),
         ("keeps", Column::Extra),
         ("kept", Column::Extra),
     ]);

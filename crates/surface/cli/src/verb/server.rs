@@ -203,7 +203,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("uses left", Column::Right),
         ("name", Column::Cut),
         ("from", Column::Cut),
-        ("age", Column::Right),
+        ("age", Column::ExtraRight),
         ("expires", Column::Whole),
     ]);
     let now = now();

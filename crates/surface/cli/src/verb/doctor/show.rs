@@ -140,7 +140,7 @@ mod tests {
             "\nb missing: no b; install it\n\nc degraded: no c; install it\n"
         );
         assert!(verdict(&all).contains("cannot run here: 1 required feature missing"));
-        assert!(verdict(&all[..1]).contains("everything"));
+        assert!(verdict(&all[..1]).contains("full isolation"));
         assert_eq!(document(&host(), &all, &[])["sandboxes"], false);
     }
 

@@ -181,3 +181,21 @@ pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &Out) {
         ));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_much_memory_reports_both_amounts_and_the_flag() {
+        let memory = |gib: u64| Resources {
+            memory: prism_types::Bytes(gib << 30),
+            ..Resources::default()
+        };
+        let failure = can_hold(&memory(16), &memory(500)).unwrap_err();
+        assert_eq!(failure.exit(), crate::exit::Exit::Usage);
+        for part in ["500 GiB", "16 GiB", "--memory", "PRISM-R001"] {
+            assert!(failure.to_string().contains(part), "{failure}");
+        }
+    }
+}

@@ -7,12 +7,12 @@ use bytes::{Buf, Bytes};
 use clap::Args;
 use prism_client::{Channel, ClientError};
 use prism_sandbox::transfer::{self, Copied, Target};
-use prism_types::{Endpoint, Fault};
+use prism_types::{Endpoint, Fault, Reason};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Out, human};
+use crate::output::{Out, human, text};
 use crate::server::Server;
 
 /// Copy files and directories into or out of a sandbox.
@@ -56,6 +56,28 @@ fn there(text: &Path) -> Option<(&str, String)> {
 /// # Errors
 /// When a path is wrong or cannot be read or written, or what the server says; what was copied before stays.
 pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+    let failure = match copy(args, server, out).await {
+        Err(failure) if failure.reason() == Some(Reason::NotFound) => failure,
+        done => return done,
+    };
+    // A missing sandbox and a missing path have the same code, so ask whether the sandbox exists.
+    let remote = there(&args.to).or_else(|| there(args.from.first()?));
+    let Some((sandbox, path)) = remote else {
+        return Err(failure);
+    };
+    let exists = server.client().sandboxes().get(sandbox).await.is_ok();
+    Err(failure.or_next(exists.then(|| missing_path_advice(sandbox, &path))))
+}
+
+/// Suggests listing the closest parent of `path` that has no wildcard.
+fn missing_path_advice(sandbox: &str, path: &str) -> String {
+    let mut parents = Path::new(path).ancestors().skip(1).filter_map(Path::to_str);
+    let parent = parents.find(|dir| !dir.is_empty() && !dir.contains(['*', '?', '[', '{']));
+    let parent = text::quoted(parent.unwrap_or("."));
+    format!("check the path: prismctl sandbox exec {sandbox} -- ls -la {parent}")
+}
+
+async fn copy(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
     let sandboxes = server.client().sandboxes();
     // Such as `run-10:30.log`.
     let is_here = |from: &Path| there(&args.to).is_some() && from.exists();
@@ -295,4 +317,22 @@ fn in_its_own_words(mut error: prism_client::ClientError) -> prism_client::Clien
         body.outcome = prism_types::Outcome::NotApplied;
     }
     error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_path_suggests_listing_its_directory() {
+        for (path, directory) in [
+            ("a.txt", "."),
+            ("/my data/a.txt", "'/my data'"),
+            ("out/*/a.png", "out"),
+        ] {
+            let advice = missing_path_advice("box", path);
+            let command = format!("sandbox exec box -- ls -la {directory}");
+            assert!(advice.ends_with(&command), "{advice}");
+        }
+    }
 }

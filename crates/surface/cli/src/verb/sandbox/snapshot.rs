@@ -99,7 +99,7 @@ fn snapshots(all: &[SnapshotView]) -> Table {
         ("sandbox", Column::Cut),
         ("size", Column::Right),
         ("files", Column::Right),
-        ("created", Column::Whole),
+        ("created", Column::Extra),
         ("name", Column::Whole),
     ]);
     for s in all {

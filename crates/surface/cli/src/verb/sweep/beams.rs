@@ -15,6 +15,8 @@ use crate::verb::job;
 
 /// Fields of results that a table has unless it is told which.
 const FIELDS_SHOWN: usize = 8;
+/// Fractions up to this many characters are shown exactly, since a user probably typed them.
+const EXACT_MAX: usize = 10;
 /// Names of what every beam has.
 const OWN: [(&str, Source<'_>); 8] = [
     ("peak_memory", Source::Memory),
@@ -264,8 +266,9 @@ impl<'a> Beams<'a> {
         columns
     }
 
-    /// Those that have begun, and how many fields of results it leaves out.
-    pub fn table(&self) -> (Table, usize) {
+    /// The table of started beams, and the number of columns it omits at the terminal's `width`.
+    /// Parameters are rounded only on a terminal.
+    pub fn table(&self, width: Option<usize>) -> (Table, usize) {
         let objective = self.sweep.objective.as_ref().map(|o| o.metric.as_str());
         // Results often repeat their parameters.
         let is_new = |name: &&str| {
@@ -283,38 +286,35 @@ impl<'a> Beams<'a> {
         let fields: Vec<&str> = self.fields.iter().copied().filter(is_new).collect();
         let (fields, hidden) = fields.split_at(fields.len().min(FIELDS_SHOWN));
         let columns = self.columns(fields, &[Source::Time, Source::Memory, Source::Why]);
-        let is_number = |name: &str| {
-            self.rows
-                .iter()
-                .filter_map(|r| r.field(name))
-                .all(|v| v.is_null() || number(v).is_some())
-        };
-        let head = |source: &Source<'_>| match source {
-            Source::Index => ("beam".to_owned(), Column::Right),
-            Source::Point(_) | Source::Time => (self.heading(*source), Column::Right),
-            Source::Memory => (self.heading(*source), Column::ExtraRight),
-            Source::Status => (self.heading(*source), Column::Whole),
-            Source::Result(name) if Some(*name) == objective && is_number(name) => {
-                (self.heading(*source), Column::Whole)
-            }
-            _ => (self.heading(*source), Column::Cut),
+        let is_default = self.chosen.is_empty();
+        let head = |source: &Source<'_>| {
+            let column = match source {
+                Source::Index => return ("beam".to_owned(), Column::Right),
+                Source::Time | Source::Memory if is_default => Column::ExtraRight,
+                Source::Result(name) if is_default && Some(*name) != objective => Column::Extra,
+                Source::Point(_) | Source::Time | Source::Memory => Column::Right,
+                Source::Runner | Source::Status | Source::Result(_) | Source::Reason => {
+                    Column::Whole
+                }
+                Source::Why => Column::Words,
+            };
+            (self.heading(*source), column)
         };
         let mut table = Table::with(columns.iter().map(head).collect::<Vec<_>>());
         for row in self.rows.iter().filter(|row| row.has_begun()) {
-            table.row(
-                columns
-                    .iter()
-                    .map(|source| row.shown(*source).unwrap_or_default()),
-            );
+            table.row(columns.iter().map(|source| {
+                let short = match source {
+                    Source::Point(_) | Source::Result(_) if width.is_some() => {
+                        row.value(*source).as_ref().and_then(rounded)
+                    }
+                    _ => None,
+                };
+                short.or_else(|| row.shown(*source)).unwrap_or_default()
+            }));
         }
-        (
-            table,
-            if self.chosen.is_empty() {
-                hidden.len()
-            } else {
-                0
-            },
-        )
+        let hidden = if is_default { hidden.len() } else { 0 };
+        let dropped = table.dropped_columns(width);
+        (table, hidden + dropped)
     }
 
     /// Headings, then a row for each, with all fields.
@@ -389,4 +389,13 @@ pub(super) fn number(value: &Value) -> Option<f64> {
         other => other.as_f64(),
     };
     number.filter(|n| n.is_finite()).map(|n| n + 0.0)
+}
+
+/// A long fraction rounded to four significant digits; `None` for any other value.
+pub(super) fn rounded(value: &Value) -> Option<String> {
+    let is_number = value.is_number() || value.as_str().and_then(written::number).is_some();
+    let text = job::exact(value);
+    number(value)
+        .filter(|_| is_number && text.contains('.') && text.len() > EXACT_MAX)
+        .map(human::number)
 }

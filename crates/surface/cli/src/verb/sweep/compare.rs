@@ -101,7 +101,12 @@ fn table(sweeps: &[SweepView]) -> Table {
     let mut row = |name: &str, cell: &dyn Fn(&SweepView) -> Option<String>| {
         if sweeps.iter().any(|s| cell(s).is_some()) {
             let cells = sweeps.iter().map(|s| cell(s).unwrap_or_default());
-            table.row([name.to_owned()].into_iter().chain(cells));
+            let cells = [name.to_owned()].into_iter().chain(cells);
+            // Indented rows hold the best beam's objective and parameters.
+            match name.starts_with(' ') {
+                true => table.row_uncut(cells),
+                false => table.row(cells),
+            }
         }
     };
     row("id", &|s| Some(s.id.to_string()));

@@ -51,14 +51,14 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
             .for_each(|note| out.note(note));
         return beams.csv(out);
     }
-    let (table, hidden) = beams.table();
+    let (table, hidden) = beams.table(out.width());
     if !table.is_empty() {
         out.table(&table)?;
         out.print("\n")?;
     }
     let mut fields = fields(&sweep);
     if hidden > 0 {
-        let more = human::plural(hidden as u64, "more result field");
+        let more = human::plural(hidden as u64, "more column");
         fields.row(["not shown", &format!("{more}; use --columns or -o csv")]);
     }
     out.table(&fields)
@@ -186,7 +186,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("status", Column::Whole),
         ("done", Column::Right),
         ("failed", Column::ExtraRight),
-        ("best", Column::Cut),
+        ("best", Column::Words),
         ("age", Column::ExtraRight),
         ("owner", Column::Extra),
     ]);
@@ -298,7 +298,9 @@ mod tests {
                 beam(3, "done", json!("text"))
             ]),
         );
-        let (table, _) = Beams::of(&s, &ShownArgs::default()).unwrap().table();
+        let (table, _) = Beams::of(&s, &ShownArgs::default())
+            .unwrap()
+            .table(Some(80));
         let shown = table.render(Some(80), |_| None);
         let order = shown
             .lines()
@@ -324,5 +326,35 @@ mod tests {
         assert_eq!(ended(&sample("PARTIALLY_COMPLETED", fine)), Exit::Ok);
         assert_eq!(ended(&sample("PARTIALLY_COMPLETED", bad)), Exit::Partial);
         assert_eq!(ended(&sample("FAILED", json!([]))), Exit::Failure);
+    }
+
+    #[test]
+    fn narrow_tables_keep_parameters_and_the_objective() {
+        let mut wide = beam(0, "done", json!(0));
+        wide["point"] = json!({"lr": 0.001_234_567_891});
+        wide["result"] = json!({"accuracy": 0.977_777_777_7, "notes": "x".repeat(70)});
+        let sweep = sample("COMPLETED", json!([wide]));
+        let args = ShownArgs::default();
+        let beams = Beams::of(&sweep, &args).unwrap();
+        for (width, dropped) in [(80, 1), (20, 3)] {
+            let (table, hidden) = beams.table(Some(width));
+            let shown = table.render(Some(width), |_| None);
+            assert_eq!(hidden, dropped, "{shown}");
+            assert!(shown.contains("0.001235  done    0.9778"), "{shown}");
+            assert!(!shown.contains('…') && !shown.contains("NOTES"), "{shown}");
+        }
+        let piped = beams.table(None).0.render(None, |_| None);
+        assert!(piped.contains("0.001234567891") && piped.contains("NOTES"));
+    }
+
+    #[test]
+    fn only_long_fractions_are_rounded() {
+        for value in [
+            json!(0.999_99),
+            json!(123_456_789_012_u64),
+            json!("1.23456789012"),
+        ] {
+            assert_eq!(crate::verb::sweep::beams::rounded(&value), None);
+        }
     }
 }

@@ -172,7 +172,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("name", Column::Cut),
         ("role", Column::Whole),
         ("for", Column::Cut),
-        ("age", Column::Right),
+        ("age", Column::ExtraRight),
         ("expires", Column::Whole),
         ("plain", Column::Extra),
         ("created by", Column::Extra),

@@ -1,4 +1,5 @@
-//! `prismctl`: the command line. Only starts: the supervisor of `prismctl run` when this process is one, else the CLI.
+//! Entry point of `prismctl`. Runs the CLI, unless the process was re-executed as a supervisor or network
+//! relay.
 
 use std::process::ExitCode;
 
@@ -14,7 +15,7 @@ fn main() -> ExitCode {
     let _the_old_one_holds = prism_sys::creds::raise_open_files();
     match armed {
         Ok(Some(faults)) => eprintln!(
-            "prismctl: FAILPOINTS ARE ARMED ({faults}): it fails on purpose; unset PRISM_FAULTS"
+            "prismctl: FAILPOINTS ARE ARMED ({faults}): failures will be injected; unset PRISM_FAULTS to disable them"
         ),
         Ok(None) => {}
         Err(why) => {

@@ -1,4 +1,4 @@
-//! The addresses among the settings: where a node listens, and whom it joins.
+//! Parses and validates the `--api`, `--serf` and `--join` addresses.
 
 use std::net::SocketAddr;
 
@@ -17,17 +17,17 @@ pub(crate) fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool),
     let address: Option<SocketAddr> = rest.trim_end_matches('/').parse().ok();
     let Some(address) = address.filter(|_| matches!(scheme, "" | "http" | "https")) else {
         let from = match is_for_clients(&text) {
-            true => "PRISM_API, which for prismd is where to listen",
+            true => "PRISM_API (prismd's listen address)",
             false => "--api",
         };
         return Err(format!(
-            "{from}: {text:?} is not an address: expected one such as 127.0.0.1:8008, 0.0.0.0:8008 or https://[::1]:8008"
+            "{from}: {text:?} is not an address: expected IP:PORT, such as 127.0.0.1:8008, 0.0.0.0:8008 or https://[::1]:8008"
         ));
     };
     let open = !address.ip().is_loopback();
     if open && scheme == "http" {
         return Err(format!(
-            "--api: {address} is not a loopback address, and off loopback the API is served with TLS only: leave http:// out"
+            "--api: {address} is not a loopback address, so the API requires TLS; remove http://"
         ));
     }
     let taken =
@@ -46,11 +46,14 @@ pub(crate) fn serf(given: Option<&str>, mode: Mode) -> Result<Option<SocketAddr>
         return Ok(None);
     };
     if mode == Mode::Worker {
-        return Err("--serf is for servers: a worker dials out and opens no port".to_owned());
+        return Err(
+            "--serf is for servers: a worker only makes outgoing connections and opens no port"
+                .to_owned(),
+        );
     }
     let wrong = |_| {
         format!(
-            "--serf: {text:?} is not an address: expected one such as 0.0.0.0:4200 or [::]:4200"
+            "--serf: {text:?} is not an address: expected IP:PORT, such as 0.0.0.0:4200 or [::]:4200"
         )
     };
     text.parse().map(Some).map_err(wrong)
@@ -67,20 +70,20 @@ pub(crate) fn servers(given: Option<&str>, mode: Mode) -> Result<Vec<String>, St
         .collect();
     match (mode, all.is_empty()) {
         (Mode::Worker, true) => Err(
-            "--role=worker needs --join: say where its server is, such as --join=first-node:4200"
+            "--role=worker needs --join with a server address, such as --join=first-node:4200"
                 .to_owned(),
         ),
         (Mode::Dev | Mode::Bootstrap, false) => Err(
-            "--join goes with neither `dev` nor --bootstrap: whoever joins a cluster does not begin one"
+            "--join cannot be used with `dev` or --bootstrap, which create a new cluster"
                 .to_owned(),
         ),
         (Mode::Expect, _) if all.iter().any(|server| server == "mdns") => Err(
-            "--join: servers that found a cluster together are named, and not looked for by mdns"
+            "--join=mdns cannot be used with --bootstrap-expect; list the initial servers as HOST:PORT"
                 .to_owned(),
         ),
         _ => match all.iter().find(|server| !has_port(server) && *server != "mdns") {
             Some(bad) => Err(format!(
-                "--join: {bad:?} is not HOST:PORT, such as first-node:4200 or [fd00::1]:4200, nor mdns"
+                "--join: {bad:?} is not HOST:PORT or `mdns`; use an address such as first-node:4200 or [fd00::1]:4200"
             )),
             None => Ok(all),
         },

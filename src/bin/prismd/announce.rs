@@ -1,4 +1,5 @@
-//! Tells people, systemd and `prismctl` that a server is ready and how to reach it, and keeps its context true while it runs.
+//! Announces a ready server: prints the startup banner, notifies systemd and saves a `prismctl` context,
+//! which is updated whenever the credentials change.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -64,7 +65,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         context::mark_told(&saved.0);
         // A service that is kept out of the home, which people's `prismctl` is not.
         match notify::is_service() && prism_cli::dirs::is_temporary(&saved.0) {
-            true => Err("this service has no home directory that it may write".to_owned()),
+            true => Err("this service has no writable home directory".to_owned()),
             false => Ok(saved),
         }
     });
@@ -74,7 +75,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
     };
     let context = match saved {
         Ok((path, name, true)) => format!(
-            "{name} (in {}): prismctl uses it from now on",
+            "{name} (in {}): now the current prismctl context",
             path.display()
         ),
         Ok((path, name, false)) => format!(
@@ -82,7 +83,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
             path.display()
         ),
         Err(why) => {
-            tracing::warn!("prismctl does not know this server here: {why}");
+            tracing::warn!("cannot save a prismctl context for this server: {why}");
             format!("none; make one with: {add}")
         }
     };
@@ -98,7 +99,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         caveats(settings, node.lacking()),
     );
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
-        format!("\n  members  come to {address}; let one join with: prismctl server join-token")
+        format!("\n  members  come to {address}; to add a node, run: prismctl server join-token")
     });
     output::greet(&format!(
         "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}\n  try      prismctl{flag} info\n  {ends}"
@@ -116,7 +117,7 @@ async fn follow(
         let new = context_of(&old.api, &credentials.borrow_and_update());
         context::note_how_to_add(&data, &name, &new);
         if let Err(why) = context::renew(&old, &new) {
-            tracing::warn!(%why, pin = new.pin, "prismctl on this machine does not have the new pin or token");
+            tracing::warn!(%why, pin = new.pin, "cannot save the new certificate pin or token in the local prismctl context");
         }
         old = new;
     }

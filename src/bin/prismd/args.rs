@@ -1,4 +1,4 @@
-//! The command line of the daemon.
+//! Command-line flags and subcommands of `prismd`. Help topics appear in the order of their first field.
 
 use std::path::PathBuf;
 
@@ -6,106 +6,110 @@ use clap::{Parser, Subcommand};
 use prism_types::Name;
 
 use crate::etcd::StoreArgs;
+use crate::help;
 use crate::issuer::IssuerArgs;
 
-/// The Prism daemon: scheduler, store, worker and API of one machine, in one process.
+/// Run a Prism node: scheduler, state store, worker and HTTP API in one process
 #[derive(Debug, Parser)]
 #[command(
     name = "prismd",
     version,
     max_term_width = 100,
-    after_help = "\
-Examples:
-  prismd dev                             a node for trying things; Ctrl-C ends it
-                                         and everything it runs
-  prismd --bootstrap --name=first-node   a server that keeps its state and work
-  prismd --bootstrap --serf=0.0.0.0:4200   one to which other machines may come
-  prismd --bootstrap --api=0.0.0.0:8008    one whose API others use, over TLS
-  prismd --role=worker --join=first-node:4200 --token-file=F
-                                         run work for it; dials out, opens no port;
-                                         F is made by `prismctl server join-token`
-  prismd --bootstrap --store=etcd --etcd-endpoints=http://127.0.0.1:2379
-                                         keep the cluster's state in an etcd that
-                                         is there
-  prismd --bootstrap --serf=0.0.0.0:4200 --issuer=vault \
-    --vault-address=https://vault:8200 --vault-ca=F --vault-token-file=G
-                                         let the PKI mount of a Vault sign for members
-  prismd --bootstrap-expect=3 --join=a:4200,b:4200,c:4200 --token-file=F
-                                         found a cluster with two others; the same F
-                                         on each: `prismctl server bootstrap-token`
-
-Every flag is also in the environment (PRISM_API, PRISM_DATA_DIR, ...) and a key
-of the configuration file (api, data_dir, ...). A flag comes before the
-environment, that before the file."
+    after_help = help::EXAMPLES
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Option<Verb>,
-    /// Start a cluster of one server that keeps its state; as a variable it gives way to a role or a join
+    /// Read settings from this TOML file
+    #[arg(long, global = true, env = "PRISM_CONFIG", value_name = "FILE")]
+    #[arg(help_heading = help::NODE)]
+    pub(crate) config: Option<PathBuf>,
+    /// Node name: lowercase letters, digits and hyphens [default: the host name]
+    #[arg(long, global = true, env = "PRISM_NAME")]
+    #[arg(help_heading = help::NODE)]
+    pub(crate) name: Option<Name>,
+    /// Directory for this node's data [default: under the user's state directory, or /var/lib/prism for root]
+    #[arg(long, global = true, env = "PRISM_DATA_DIR", value_name = "DIR")]
+    #[arg(help_heading = help::NODE)]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Node labels, as comma-separated KEY=VALUE pairs
+    #[arg(long, global = true, env = "PRISM_LABELS")]
+    #[arg(help_heading = help::NODE)]
+    pub(crate) labels: Option<String>,
+    /// Create a cluster with this node as its first server. Joining a cluster or running as a worker overrides PRISM_BOOTSTRAP
     #[arg(long, env = "PRISM_BOOTSTRAP")]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) bootstrap: bool,
-    /// Whether only the variable says so, as in an account's service: then any other way to begin counts above it.
+    /// Set when only `PRISM_BOOTSTRAP` enables bootstrapping, so any other start mode overrides it.
     #[arg(skip)]
     pub(crate) bootstrap_is_default: bool,
-    /// Found a cluster with as many servers as this, once all see each other; --join names them, --token-file has what is common to all
+    /// Create a cluster once N servers (1 to 7) can reach each other. List them in --join and give each the same --token-file
     #[arg(long, env = "PRISM_BOOTSTRAP_EXPECT", value_name = "N")]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) bootstrap_expect: Option<u16>,
-    /// Do not start while any server named in --join can't be reached, or is of another cluster
+    /// Node role: `server`, or `worker` to only run work for a server [default: server]
+    #[arg(long, global = true, env = "PRISM_ROLE")]
+    #[arg(help_heading = help::CLUSTER)]
+    pub(crate) role: Option<String>,
+    /// Join a cluster through the first of these comma-separated HOST:PORT addresses to respond. Use `mdns` to search the local network
+    #[arg(long, global = true, env = "PRISM_JOIN", value_name = "SERVERS")]
+    #[arg(help_heading = help::CLUSTER)]
+    pub(crate) join: Option<String>,
+    /// File containing the join or bootstrap token; needed only until this node has joined
+    #[arg(long, global = true, env = "PRISM_TOKEN_FILE", value_name = "FILE")]
+    #[arg(help_heading = help::CLUSTER)]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Refuse to start if any server in --join is unreachable or belongs to another cluster
     #[arg(long, global = true, env = "PRISM_STRICT_JOIN")]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) strict_join: bool,
-    /// Announce this server on the local network by multicast DNS, in clear text: the cluster's id, its name and its port
+    /// Listen for other nodes on this address with mutual TLS, such as 0.0.0.0:4200 [default: the address used last time, if any]
+    #[arg(long, global = true, env = "PRISM_SERF", value_name = "ADDRESS")]
+    #[arg(help_heading = help::CLUSTER)]
+    pub(crate) serf: Option<String>,
+    /// Address that other nodes use to reach this server: HOST, IP or HOST:PORT [default: detected automatically]
+    #[arg(long, global = true, env = "PRISM_ADVERTISE", value_name = "ADDRESS")]
+    #[arg(help_heading = help::CLUSTER)]
+    pub(crate) advertise: Option<String>,
+    /// Announce this server on the local network with multicast DNS. The cluster ID, server name and port are sent unencrypted
     #[arg(long, global = true, env = "PRISM_ANNOUNCE_MDNS")]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) announce_mdns: bool,
-    /// Take a server out of the cluster that was not heard of for so long, as long as the rest stays safe; `never`, or a time [default: 24h]
+    /// Remove a server that has been offline this long, if that is safe for the quorum; a duration or `never` [default: 24h]
     #[arg(
         long,
         global = true,
         env = "PRISM_REMOVE_GONE_AFTER",
         value_name = "TIME"
     )]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) remove_gone_after: Option<String>,
-    /// Forget a worker that is away for so long; until then it comes back by itself; `never`, or a time [default: 180d]
+    /// Remove a worker that has been offline this long; until then it can reconnect automatically. A duration or `never` [default: 180d]
     #[arg(
         long,
         global = true,
         env = "PRISM_FORGET_WORKERS_AFTER",
         value_name = "TIME"
     )]
+    #[arg(help_heading = help::CLUSTER)]
     pub(crate) forget_workers_after: Option<String>,
-    /// How long finished jobs, their output and unused snapshots stay; a time, or `forever`; the cluster remembers it [default: 30d]
-    #[arg(long, global = true, env = "PRISM_KEEP", value_name = "TIME")]
-    pub(crate) keep: Option<String>,
-    /// What this node is: `server`, or `worker` for one that runs work for a server and nothing else [default: server]
-    #[arg(long, global = true, env = "PRISM_ROLE")]
-    pub(crate) role: Option<String>,
-    /// Where other machines come to, with mutual TLS, such as 0.0.0.0:4200 [default: where they came before, or nowhere]
-    #[arg(long, global = true, env = "PRISM_SERF", value_name = "ADDRESS")]
-    pub(crate) serf: Option<String>,
-    /// Where the others reach that, when it is not what the route says: HOST, ADDRESS or HOST:PORT
-    #[arg(long, global = true, env = "PRISM_ADVERTISE", value_name = "ADDRESS")]
-    pub(crate) advertise: Option<String>,
-    /// Servers of the cluster to join, HOST:PORT,HOST:PORT; the first that answers is taken; `mdns` finds them on the local network
-    #[arg(long, global = true, env = "PRISM_JOIN", value_name = "SERVERS")]
-    pub(crate) join: Option<String>,
-    /// File with the join token; needed until this machine has joined
-    #[arg(long, global = true, env = "PRISM_TOKEN_FILE", value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
-    /// Name of this node, a-z 0-9 and - [default: the host's name]
-    #[arg(long, global = true, env = "PRISM_NAME")]
-    pub(crate) name: Option<Name>,
-    /// Address of the API, such as 0.0.0.0:8008; off loopback, or with https:// before it, with TLS [default: 127.0.0.1:8008, a free port for `dev` when that is taken]
-    #[arg(long, global = true, env = "PRISM_API")]
+    /// API listen address, such as 0.0.0.0:8008. Uses TLS if the address is not loopback or starts with https:// [default: 127.0.0.1:8008; `dev` picks a free port if that is in use]
+    #[arg(long, global = true, env = "PRISM_API", value_name = "ADDRESS")]
+    #[arg(help_heading = help::API)]
     pub(crate) api: Option<String>,
-    /// Certificate of the API (PEM), with those above it that clients do not know [default: one of the cluster's own authority]
+    /// API certificate (PEM), followed by any intermediate certificates [default: issued by the cluster's certificate authority]
     #[arg(long, global = true, env = "PRISM_TLS_CERT", value_name = "FILE")]
+    #[arg(help_heading = help::API)]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// Its key (PEM)
+    /// Private key (PEM) for --tls-cert
     #[arg(long, global = true, env = "PRISM_TLS_KEY", value_name = "FILE")]
+    #[arg(help_heading = help::API)]
     pub(crate) tls_key: Option<PathBuf>,
-    /// Authorities above it (PEM), shown along, so that clients may pin one
+    /// CA certificates (PEM) to send with --tls-cert, so that clients can pin one
     #[arg(long, global = true, env = "PRISM_TLS_CA", value_name = "FILE")]
+    #[arg(help_heading = help::API)]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// Let pages of these origins ask the API from a browser, such as http://localhost:3000
+    /// Allow browser requests from these comma-separated origins, such as http://localhost:3000
     #[arg(
         long,
         global = true,
@@ -114,68 +118,74 @@ pub(crate) struct Args {
         value_delimiter = ',',
         alias = "cors-origin"
     )]
+    #[arg(help_heading = help::API)]
     pub(crate) cors_origins: Option<Vec<String>>,
-    /// Directory for everything this node keeps [default: per user, /var/lib/prism for root]
-    #[arg(long, global = true, env = "PRISM_DATA_DIR")]
-    pub(crate) data_dir: Option<PathBuf>,
-    /// Labels of this node, k=v,k=v
-    #[arg(long, global = true, env = "PRISM_LABELS")]
-    pub(crate) labels: Option<String>,
-    /// Run tasks that ask for `isolation: none` as plain processes, and show tasks this machine's folders (`volumes`); for tokens that have that right
+    /// Allow unsandboxed tasks (`isolation: none`) and host directory mounts (`volumes`) for tokens with that permission
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
+    #[arg(help_heading = help::TASKS)]
     pub(crate) allow_plain: bool,
+    /// Start no new work while more than this fraction of memory is in use, from 0 to 1 [default: 0.8]
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_PRESSURE_THRESHOLD",
+        value_name = "FRACTION"
+    )]
+    #[arg(help_heading = help::TASKS)]
+    pub(crate) pressure_threshold: Option<f64>,
+    /// How long to keep finished jobs, their output and unused snapshots; a duration or `forever`. Saved in the cluster state [default: 30d]
+    #[arg(long, global = true, env = "PRISM_KEEP", value_name = "TIME")]
+    #[arg(help_heading = help::TASKS)]
+    pub(crate) keep: Option<String>,
     #[command(flatten)]
     pub(crate) offers: crate::offers::OfferArgs,
-    /// Share of memory in use above which nothing new is started, 0 to 1 [default: 0.8]
-    #[arg(long, global = true, env = "PRISM_PRESSURE_THRESHOLD")]
-    pub(crate) pressure_threshold: Option<f64>,
-    /// error, warn, info, debug or trace [default: info]
-    #[arg(long, global = true, env = "PRISM_LOG_LEVEL")]
+    /// Log level: error, warn, info, debug or trace [default: info]
+    #[arg(long, global = true, env = "PRISM_LOG_LEVEL", value_name = "LEVEL")]
+    #[arg(help_heading = help::LOGGING)]
     pub(crate) log_level: Option<String>,
-    /// text or json [default: text]
-    #[arg(long, global = true, env = "PRISM_LOG_FORMAT")]
+    /// Log format: text or json [default: text]
+    #[arg(long, global = true, env = "PRISM_LOG_FORMAT", value_name = "FORMAT")]
+    #[arg(help_heading = help::LOGGING)]
     pub(crate) log_format: Option<String>,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
     #[command(flatten)]
     pub(crate) issuer: IssuerArgs,
-    /// Configuration file (TOML)
-    #[arg(long, global = true, env = "PRISM_CONFIG")]
-    pub(crate) config: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// One node on loopback for trying things; writes its credentials into prismctl's context `dev`
+    /// Start a single local node for trying Prism
+    #[command(after_help = help::DEV_NOTES)]
     Dev,
-    /// After most servers were lost: the same as `prismctl server`
+    /// Recover a cluster that has lost most of its servers
     #[command(subcommand)]
     Server(ServerVerb),
-    /// End what a server or worker that was stopped has left running on this machine
+    /// Stop tasks and sandboxes left running by a stopped server or worker
     End {
-        /// Also remove the files of its sandboxes, snapshots, images and output, some of which an account cannot remove otherwise
+        /// Also delete sandbox files, snapshots, images and output, including files that this user cannot delete directly
         #[arg(long)]
         remove_files: bool,
     },
-    /// Remove all that Prism keeps for this account on this machine, or in --data-dir; without --yes only shows where
+    /// Delete this user's Prism data on this machine, or only the data in --data-dir
     Purge {
-        /// Do it
+        /// Confirm the deletion; without this flag, only list the affected paths
         #[arg(long)]
         yes: bool,
     },
-    /// Write the manual pages of both programs into a directory
+    /// Write the man pages for prismd and prismctl to a directory
     #[command(hide = true)]
     Manual {
-        /// The directory, which must be there
+        /// Existing directory to write to
         into: PathBuf,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServerVerb {
-    /// Make the stopped server of --data-dir the only one of its cluster; without --yes only shows what that means
+    /// Make the stopped server in --data-dir its cluster's only server, like `prismctl server recover`
     Recover {
-        /// Do it
+        /// Confirm the recovery; without this flag, only show its effects
         #[arg(long)]
         yes: bool,
     },

@@ -1,4 +1,4 @@
-//! The last lines of the greeting: what this node cannot do, and what becomes of its work when it is stopped.
+//! The last lines of the startup banner: this node's limitations, and what happens to its work when it stops.
 
 use prism_node::PlainInstead;
 
@@ -7,24 +7,24 @@ use crate::settings::{Mode, Settings};
 pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
     let cannot = match lacking {
         PlainInstead::All => Some(
-            "warning: no sandbox can be made here, so work that wants one waits for another node; see: prismctl doctor",
+            "warning: this node cannot create sandboxes, so sandboxed work will wait for another node; see: prismctl doctor",
         ),
         PlainInstead::WithDisk if settings.mode == Mode::Dev => Some(
-            "warning: sandboxes have their files in memory, without snapshots and gone at a stop, for this data directory can carry none; put it on a volume with --data-dir",
+            "warning: this data directory does not support sandbox disks, so sandboxes keep their files in memory, have no snapshots and lose their files when stopped; point --data-dir at a volume",
         ),
         PlainInstead::WithDisk => Some(
-            "warning: no sandboxes with files on disk can be made in this data directory; put it on a volume or local disk with --data-dir; see: prismctl doctor",
+            "warning: this data directory does not support disk-backed sandboxes; point --data-dir at a volume or local disk; see: prismctl doctor",
         ),
         PlainInstead::None => None,
     };
-    let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: it ends with all its work at this account's last logout, unless: sudo loginctl enable-linger $(id -un)");
+    let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: prismd and its work will be killed at this user's last logout; to prevent that, run: sudo loginctl enable-linger $(id -un)");
     let nameless = (settings.mode != Mode::Dev && prism_sandbox::goes_with_container(&settings.data_dir))
-        .then_some("warning: its data is on no volume with a name, and is lost when this container is replaced");
+        .then_some("warning: the data directory is not on a named volume and will be lost when this container is replaced");
     let plain = settings.allow_plain.then_some(
-        "with --allow-plain a server's own token, and one made with `token create --allow-plain`, may do all that this account may, and read its tokens",
+        "with --allow-plain, a server's own token and tokens from `token create --allow-plain` have full access to this user account, including its tokens",
     );
     let private = (settings.allow_plain && has_private_tmp()).then_some(
-        "warning: under PrivateTmp= each restart of this service takes /tmp away from plain tasks, later ones too: leave it out, stop the service, and run prismd end",
+        "warning: with PrivateTmp=, restarting this service removes /tmp for current and future unsandboxed tasks; remove that setting, stop the service and run prismd end",
     );
     let score = prism_sandbox::oom_score_warning().filter(|_| prism_sandbox::in_container());
     let score = score.map(|said| format!("warning: {said}"));
@@ -57,24 +57,27 @@ fn has_private_tmp() -> bool {
 /// What becomes of its work when it is stopped.
 fn after_stop(settings: &Settings) -> String {
     if settings.mode == Mode::Dev {
-        return "Ctrl-C ends it and everything it runs".to_owned();
+        return "Ctrl-C stops this node and everything it runs".to_owned();
     }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
     if ends_all {
-        return "what it runs ends with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
+        return "running work stops with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {
         Some(unit) if !prism_sandbox::has_user_unit() => format!(
-            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in one of the account's own (systemctl --user)"
+            "warning: running work is killed when {unit} is stopped or restarted; to avoid that, use a root service without ProtectControlGroups=, or a user service (systemctl --user)"
         ),
         Some(unit) => format!(
-            "warning: what it runs ends when {unit} is stopped or restarted; it goes on in a service of root without ProtectControlGroups=, and in the account's own (sudo loginctl enable-linger $(id -un); systemctl --user enable --now prismd)"
+            "warning: running work is killed when {unit} is stopped or restarted; to avoid that, use a root service without ProtectControlGroups=, or the user service (sudo loginctl enable-linger $(id -un); systemctl --user enable --now prismd)"
         ),
         None if contained => {
-            "what it runs goes on when it is stopped, as long as this container does".to_owned()
+            "running work continues after prismd stops, as long as this container is running"
+                .to_owned()
         }
-        None => "what it runs goes on when it is stopped, and is taken up again at the next start"
-            .to_owned(),
+        None => {
+            "running work continues after prismd stops; prismd reattaches to it at the next start"
+                .to_owned()
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Whether this server is what its container lives by.
+//! Detects whether `prismd` is its container's main process, whose exit kills all other processes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,6 +1,5 @@
-//! `prismd end`: ends what a server or worker that was stopped has left running here. Starts nothing that lasts.
-//!
-//! Called before Prism is removed from a machine: without its programs nobody could end that work any more.
+//! `prismd end`: stops work left running by a stopped server or worker. Runs before Prism is uninstalled,
+//! while the binaries needed to stop that work still exist.
 
 use std::fs::{File, TryLockError};
 use std::io::Write;
@@ -37,7 +36,7 @@ pub(crate) fn end(
         if !supervisor.join("supervisor.lock").exists() {
             if *named {
                 return Err(format!(
-                    "{} has no data of a server or worker; nothing was ended",
+                    "{} is not the data directory of a server or worker; nothing was stopped",
                     data.display()
                 )
                 .into());
@@ -66,7 +65,7 @@ pub(crate) fn end(
     }
     match (ended, running) {
         (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
-            "the server or worker of {data} is running and would start its work again: stop it first; nothing of it was ended"
+            "the server or worker using {data} is running and would restart its work: stop it first; its work was not stopped"
         ))),
         _ => Ok(ended.unwrap_or(0)),
     }
@@ -76,7 +75,10 @@ pub(crate) fn end(
 pub(crate) fn after_removal(data: &Path) {
     match only_to_end(data) {
         Ok(runtime) => runtime.shutdown(),
-        Err(why) => tracing::warn!(why, "what runs here goes on; end it with: prismd end"),
+        Err(why) => tracing::warn!(
+            why,
+            "work on this node is still running; stop it with: prismd end"
+        ),
     }
 }
 
@@ -90,7 +92,9 @@ fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
 fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) -> Result<(), String> {
     for place in ["worker", "images"].map(|name| data.join(name)) {
         let removed = files.run(users, &FileOp::Discard(place));
-        removed.map_err(|e| format!("its work is ended, and files of it stay: {e}"))?;
+        removed.map_err(|e| {
+            format!("the work was stopped, but some of its files could not be removed: {e}")
+        })?;
     }
     Ok(())
 }
@@ -101,7 +105,7 @@ pub(crate) fn warn_of_others(own: &Path, usual: &[PathBuf]) {
     for data in usual.iter().filter(|data| *data != own && !is_served(data)) {
         if prism_sandbox::still_runs(&data.join("supervisor")) {
             tracing::warn!(
-                "an earlier server or worker of this machine has left work running, which is not counted here; end it with: prismd end --data-dir={}",
+                "a previous server or worker on this machine left work running, which this node does not account for; stop it with: prismd end --data-dir={}",
                 data.display()
             );
         }
@@ -118,7 +122,7 @@ pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
             Some(data) if is_served(data) => {
                 let _nobody_reads = writeln!(
                     std::io::stderr(),
-                    "the server or worker of {} is running, and is left alone",
+                    "skipping {}: its server or worker is running",
                     data.display()
                 );
             }

@@ -1,4 +1,4 @@
-//! What keeps the cluster's state, as flags, environment and file say it: the servers themselves, or an etcd.
+//! Settings that select and configure the state store: built-in Raft or an external etcd.
 
 use std::path::PathBuf;
 
@@ -6,6 +6,7 @@ use clap::Args;
 use prism_node::{EtcdConfig, EtcdLogin, EtcdTls};
 use serde::Deserialize;
 
+use crate::help;
 use crate::settings::{Mode, one_of};
 
 /// The password itself; never a flag, which others on the machine could read.
@@ -18,37 +19,46 @@ const PREFIX_MAX: usize = 128;
 /// Flags and their environment.
 #[derive(Debug, Default, Args)]
 pub(crate) struct StoreArgs {
-    /// What keeps the cluster's state: `raft`, the servers themselves, or `etcd`, one that is there [default: raft]
+    /// Where to store the cluster state: `raft` (on the servers) or `etcd` (an existing etcd cluster) [default: raft]
     #[arg(long, global = true, env = "PRISM_STORE")]
+    #[arg(help_heading = help::STORE)]
     store: Option<String>,
-    /// Client URLs of the etcd, http://HOST:PORT or https://HOST:PORT, several with commas
+    /// Comma-separated etcd client URLs: http://HOST:PORT or https://HOST:PORT
     #[arg(long, global = true, env = "PRISM_ETCD_ENDPOINTS", value_name = "URLS")]
+    #[arg(help_heading = help::STORE)]
     etcd_endpoints: Option<String>,
-    /// What all of this cluster's keys in etcd begin with; begins and ends with a slash [default: /prism/]
+    /// Prefix for this cluster's etcd keys; must begin and end with a slash [default: /prism/]
     #[arg(long, global = true, env = "PRISM_ETCD_PREFIX", value_name = "PREFIX")]
+    #[arg(help_heading = help::STORE)]
     etcd_prefix: Option<String>,
-    /// Certificates (PEM) of the authorities that signed those of the etcd; needed for https
+    /// CA certificates (PEM) used to verify etcd; required for https
     #[arg(long, global = true, env = "PRISM_ETCD_CA", value_name = "FILE")]
+    #[arg(help_heading = help::STORE)]
     etcd_ca: Option<PathBuf>,
-    /// This server's certificate (PEM) for an etcd that asks for one
+    /// Client certificate (PEM), if etcd requires one
     #[arg(long, global = true, env = "PRISM_ETCD_CERT", value_name = "FILE")]
+    #[arg(help_heading = help::STORE)]
     etcd_cert: Option<PathBuf>,
-    /// The key (PEM) of that certificate
+    /// Private key (PEM) for --etcd-cert
     #[arg(long, global = true, env = "PRISM_ETCD_KEY", value_name = "FILE")]
+    #[arg(help_heading = help::STORE)]
     etcd_key: Option<PathBuf>,
-    /// User of an etcd that has users; may read and write what begins with the prefix
+    /// etcd user with read and write access to the prefix
     #[arg(long, global = true, env = "PRISM_ETCD_USER", value_name = "NAME")]
+    #[arg(help_heading = help::STORE)]
     etcd_user: Option<String>,
-    /// File with that user's password; or the password in PRISM_ETCD_PASSWORD
+    /// File containing the password for --etcd-user; alternatively, set PRISM_ETCD_PASSWORD
     #[arg(
         long,
         global = true,
         env = "PRISM_ETCD_PASSWORD_FILE",
         value_name = "FILE"
     )]
+    #[arg(help_heading = help::STORE)]
     etcd_password_file: Option<PathBuf>,
-    /// Leave etcd's history, which is that of all its users, to whoever else drops it; otherwise what is older than 5 minutes goes
+    /// Do not compact etcd. By default, Prism compacts revisions older than 5 minutes, which affects every application that uses the same etcd
     #[arg(long, global = true, env = "PRISM_ETCD_KEEP_HISTORY")]
+    #[arg(help_heading = help::STORE)]
     etcd_keep_history: bool,
 }
 
@@ -122,22 +132,20 @@ pub(crate) fn read(
     if one_of("--store", told, &["raft", "etcd"])? == "raft" {
         return match given.iter().find(|(_, given)| *given) {
             Some((name, _)) => Err(format!(
-                "{name} goes with --store=etcd: without it the servers keep the cluster's state themselves"
+                "{name} requires --store=etcd; by default, the servers store the cluster state themselves"
             )),
             None => Ok(None),
         };
     }
     match mode {
         Mode::Worker => {
-            return Err(
-                "--store is for servers: a worker keeps none of the cluster's state".to_owned(),
-            );
+            return Err("--store is for servers: workers do not store cluster state".to_owned());
         }
         Mode::Dev => {
-            return Err("--store=etcd goes with --bootstrap, or with --join for another server: `dev` is one node for trying things, and keeps its state itself".to_owned());
+            return Err("--store=etcd cannot be used with `dev`; use --bootstrap for the first server or --join for an additional one".to_owned());
         }
         Mode::Expect => {
-            return Err("--bootstrap-expect is for servers that keep the state together: beneath an etcd start one with --bootstrap, and let the others --join it".to_owned());
+            return Err("--bootstrap-expect cannot be used with --store=etcd; start one server with --bootstrap and the others with --join".to_owned());
         }
         Mode::Bootstrap | Mode::Join => {}
     }
@@ -163,11 +171,14 @@ fn urls(given: Option<&str>) -> Result<Vec<String>, String> {
         .map(str::to_owned)
         .collect();
     if all.is_empty() {
-        return Err("--store=etcd needs --etcd-endpoints: say where the etcd is, such as --etcd-endpoints=http://127.0.0.1:2379".to_owned());
+        return Err(
+            "--store=etcd needs --etcd-endpoints, such as --etcd-endpoints=http://127.0.0.1:2379"
+                .to_owned(),
+        );
     }
     if all.iter().any(|url| url.contains('@')) {
         return Err(
-            "--etcd-endpoints: a URL has no user in it; say --etcd-user and --etcd-password-file"
+            "--etcd-endpoints: URLs must not contain credentials; use --etcd-user and --etcd-password-file"
                 .to_owned(),
         );
     }
@@ -179,7 +190,7 @@ fn urls(given: Option<&str>) -> Result<Vec<String>, String> {
     let secure = all.iter().filter(|url| url.starts_with("https://")).count();
     if secure != 0 && secure != all.len() {
         return Err(
-            "--etcd-endpoints: some are https and some are not; all of one cluster are the same"
+            "--etcd-endpoints: some are https and some are http; use the same scheme for all endpoints"
                 .to_owned(),
         );
     }
@@ -214,7 +225,7 @@ fn prefix(given: Option<String>) -> Result<String, String> {
         return Ok(prefix);
     }
     Err(format!(
-        "--etcd-prefix: {prefix:?} is not one: it begins and ends with a slash, has something between and at most {PREFIX_MAX} characters, such as /prism/"
+        "--etcd-prefix: {prefix:?} is invalid: expected a path of at most {PREFIX_MAX} ASCII characters, without spaces, that begins and ends with a slash, such as /prism/"
     ))
 }
 
@@ -227,15 +238,15 @@ fn tls(
         (Some(cert), Some(key)) => Some((cert, key)),
         (None, None) => None,
         (Some(_), None) => {
-            return Err("--etcd-cert needs --etcd-key, the key of that certificate".to_owned());
+            return Err("--etcd-cert needs --etcd-key, the matching private key".to_owned());
         }
         (None, Some(_)) => {
-            return Err("--etcd-key needs --etcd-cert, the certificate of that key".to_owned());
+            return Err("--etcd-key needs --etcd-cert, the matching certificate".to_owned());
         }
     };
     match (secure, ca) {
         (true, Some(ca)) => Ok(Some(EtcdTls { ca, client })),
-        (true, None) => Err("--etcd-endpoints are https, which needs --etcd-ca: the certificates of the authorities that signed those of the etcd".to_owned()),
+        (true, None) => Err("an https URL in --etcd-endpoints needs --etcd-ca, the CA certificates used to verify etcd".to_owned()),
         (false, None) if client.is_none() => Ok(None),
         (false, _) => Err("--etcd-ca, --etcd-cert and --etcd-key are for endpoints that begin with https://".to_owned()),
     }
@@ -249,7 +260,7 @@ fn login(
     let password = match (file, password) {
         (Some(_), Some(_)) => {
             return Err(format!(
-                "--etcd-password-file and {PASSWORD} both say a password; leave one out"
+                "--etcd-password-file and {PASSWORD} are both set; use only one"
             ));
         }
         (Some(path), None) => {
@@ -260,7 +271,7 @@ fn login(
             let line = text.trim_end_matches(['\n', '\r']);
             if line.is_empty() || line.contains('\n') {
                 return Err(format!(
-                    "--etcd-password-file: {} is to hold the password and nothing else, on one line",
+                    "--etcd-password-file: {} must contain only the password, on one line",
                     path.display()
                 ));
             }
@@ -271,9 +282,7 @@ fn login(
     match (user, password) {
         (Some(user), Some(password)) if !user.is_empty() => Ok(Some(EtcdLogin { user, password })),
         (None, None) => Ok(None),
-        (None, Some(_)) => {
-            Err("a password for etcd needs --etcd-user, the user that it is of".to_owned())
-        }
+        (None, Some(_)) => Err("an etcd password needs --etcd-user".to_owned()),
         (Some(_), _) => Err(format!(
             "--etcd-user needs a name and its password: --etcd-password-file FILE, or {PASSWORD} in the environment"
         )),
@@ -303,14 +312,14 @@ mod tests {
     fn what_does_not_go_together_is_said() {
         let none = read(StoreArgs::default(), StoreFile::default(), Mode::Dev);
         assert!(none.unwrap().is_none());
-        for (mode, says) in [(Mode::Worker, "keeps none"), (Mode::Dev, "--bootstrap")] {
+        for (mode, says) in [(Mode::Worker, "is for servers"), (Mode::Dev, "--bootstrap")] {
             let said = read(args(|_| {}), StoreFile::default(), mode).unwrap_err();
             assert!(said.contains(says), "{said}");
         }
         let path = || Some(PathBuf::from("f.pem"));
         type Change = fn(&mut StoreArgs);
         let cases: [(&str, Change); 9] = [
-            ("goes with --store=etcd", |a| a.store = None),
+            ("requires --store=etcd", |a| a.store = None),
             ("did you mean \"etcd\"", |a| {
                 a.store = Some("etd".to_owned())
             }),
@@ -330,7 +339,9 @@ mod tests {
             ("cannot read", |a| {
                 a.etcd_password_file = Some("/absent/p".into())
             }),
-            ("is not one", |a| a.etcd_prefix = Some("/prism".to_owned())),
+            ("--etcd-prefix", |a| {
+                a.etcd_prefix = Some("/prism".to_owned())
+            }),
         ];
         for (says, change) in cases {
             let said = refused(change);
@@ -393,10 +404,7 @@ mod tests {
             assert!(login(user(), file(wrong), None).is_err(), "{wrong:?}");
         }
         let both = login(user(), file("a"), Some("b".to_owned())).unwrap_err();
-        assert!(
-            both.contains("leave one out") && !both.contains("\"a\""),
-            "{both}"
-        );
+        assert!(both.contains(PASSWORD) && !both.contains("\"a\""), "{both}");
         assert!(
             login(None, file("a"), None)
                 .unwrap_err()

@@ -1,4 +1,4 @@
-//! What signs for the cluster's members, as flags, environment and file say it: its own authority, or a PKI mount of a Vault.
+//! Settings that select and configure the certificate issuer: the built-in CA or a Vault PKI mount.
 
 use std::path::PathBuf;
 
@@ -6,6 +6,7 @@ use clap::Args;
 use prism_node::VaultConfig;
 use serde::Deserialize;
 
+use crate::help;
 use crate::settings::{Mode, one_of};
 
 /// The mount and the role, unless said otherwise.
@@ -15,36 +16,43 @@ const ROLE: &str = "prism-member";
 /// Flags and their environment.
 #[derive(Debug, Default, Args)]
 pub(crate) struct IssuerArgs {
-    /// What signs the certificates of servers and workers: `prism`, the cluster's own authority, or `vault`, a PKI mount of a Vault or OpenBao [default: prism]
+    /// Issuer of node certificates: `prism` (the built-in certificate authority) or `vault` (a Vault or OpenBao PKI mount) [default: prism]
     #[arg(long, global = true, env = "PRISM_ISSUER")]
+    #[arg(help_heading = help::ISSUER)]
     issuer: Option<String>,
-    /// Where the Vault is, https://HOST:PORT; http:// only on this machine
+    /// Vault URL, as https://HOST:PORT; http:// is allowed only on loopback
     #[arg(long, global = true, env = "PRISM_VAULT_ADDRESS", value_name = "URL")]
+    #[arg(help_heading = help::ISSUER)]
     vault_address: Option<String>,
-    /// Path of its PKI mount [default: prism]
+    /// Path of the Vault PKI mount [default: prism]
     #[arg(long, global = true, env = "PRISM_VAULT_MOUNT", value_name = "PATH")]
+    #[arg(help_heading = help::ISSUER)]
     vault_mount: Option<String>,
-    /// Role of that mount that certificates are signed by [default: prism-member]
+    /// PKI role used to sign certificates [default: prism-member]
     #[arg(long, global = true, env = "PRISM_VAULT_ROLE", value_name = "NAME")]
+    #[arg(help_heading = help::ISSUER)]
     vault_role: Option<String>,
-    /// File with the token for Vault, read at each use, such as one that a Vault agent keeps
+    /// File containing the Vault token; read on every use, so Vault Agent can renew it
     #[arg(
         long,
         global = true,
         env = "PRISM_VAULT_TOKEN_FILE",
         value_name = "FILE"
     )]
+    #[arg(help_heading = help::ISSUER)]
     vault_token_file: Option<PathBuf>,
-    /// Certificates (PEM) of the authorities that signed Vault's own; needed for https
+    /// CA certificates (PEM) used to verify Vault; required for https
     #[arg(long, global = true, env = "PRISM_VAULT_CA", value_name = "FILE")]
+    #[arg(help_heading = help::ISSUER)]
     vault_ca: Option<PathBuf>,
-    /// Namespace in which the mount is
+    /// Vault namespace that contains the mount
     #[arg(
         long,
         global = true,
         env = "PRISM_VAULT_NAMESPACE",
         value_name = "NAME"
     )]
+    #[arg(help_heading = help::ISSUER)]
     vault_namespace: Option<String>,
 }
 
@@ -97,26 +105,31 @@ pub(crate) fn read(
     if one_of("--issuer", told, &["prism", "vault"])? == "prism" {
         return match given.iter().find(|(_, given)| *given) {
             Some((name, _)) => Err(format!(
-                "{name} goes with --issuer=vault: without it the cluster has an authority of its own"
+                "{name} requires --issuer=vault; by default, the cluster uses its built-in certificate authority"
             )),
             None => Ok(None),
         };
     }
     match mode {
         Mode::Worker => {
-            return Err("--issuer is for servers: a worker has its certificates from them, and never asks Vault itself".to_owned());
+            return Err("--issuer is for servers: workers get their certificates from a server and never contact Vault".to_owned());
         }
         Mode::Dev => {
-            return Err("--issuer=vault goes with --bootstrap, --bootstrap-expect or --join: `dev` is one node for trying things, and has an authority of its own".to_owned());
+            return Err("--issuer=vault cannot be used with `dev`; use --bootstrap, --bootstrap-expect or --join".to_owned());
         }
         Mode::Bootstrap | Mode::Join | Mode::Expect => {}
     }
-    let address = address.ok_or("--issuer=vault needs --vault-address: say where the Vault is, such as --vault-address=https://vault:8200")?;
+    let address = address.ok_or(
+        "--issuer=vault needs --vault-address, such as --vault-address=https://vault:8200",
+    )?;
     let token_file = token_file.ok_or(
-        "--issuer=vault needs --vault-token-file: a file with a token that may sign by the role",
+        "--issuer=vault needs --vault-token-file, with a token allowed to sign using the PKI role",
     )?;
     if address.starts_with("https://") && ca.is_none() {
-        return Err("--vault-address is https, which needs --vault-ca: the certificates of the authorities that signed Vault's own".to_owned());
+        return Err(
+            "an https --vault-address needs --vault-ca, the CA certificates used to verify Vault"
+                .to_owned(),
+        );
     }
     if !address.starts_with("https://") && ca.is_some() {
         return Err("--vault-ca is for an address that begins with https://".to_owned());
@@ -157,8 +170,8 @@ mod tests {
         let cases: [(Mode, &str, Change); 9] = [
             (Mode::Worker, "is for servers", |_| {}),
             (Mode::Dev, "--bootstrap", |_| {}),
-            (Mode::Join, "goes with --issuer=vault", |a| a.issuer = None),
-            (Mode::Join, "goes with --issuer=vault", |a| {
+            (Mode::Join, "requires --issuer=vault", |a| a.issuer = None),
+            (Mode::Join, "requires --issuer=vault", |a| {
                 *a = IssuerArgs {
                     vault_mount: Some("pki".to_owned()),
                     ..IssuerArgs::default()

@@ -1,5 +1,5 @@
-//! The log on standard error. Where systemd's journal reads it, each line begins with how serious it is, for `journalctl -p`. Lines that
-//! nobody takes are dropped and counted: the daemon does not wait for its log.
+//! Writes logs to standard error, with priority prefixes under journald. If the reader stalls, lines are
+//! dropped and counted so that logging cannot hang the daemon.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -50,7 +50,7 @@ impl Stderr {
     /// The line that stands for those that are missing.
     fn notice(&self, gap: &Gap) -> String {
         let (end, mark) = (if gap.is_open { "\n" } else { "" }, self.mark(Level::WARN));
-        let text = format!("lines of the log that could not be written: {}", gap.lines);
+        let text = format!("log lines that could not be written: {}", gap.lines);
         match self.json {
             _ if gap.lines == 0 => String::new(),
             true => {

@@ -1,4 +1,4 @@
-//! The settings for how long finished work stays: `--keep`, and `keep_jobs` and `keep_size` of the file.
+//! Retention settings: `--keep`, and `keep_jobs` and `keep_size` in the configuration file.
 
 use prism_node::Retention;
 use prism_types::Bytes;

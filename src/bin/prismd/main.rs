@@ -1,4 +1,4 @@
-//! `prismd`: the daemon. Parses flags, environment and file, starts a node, waits for the end.
+//! Entry point of `prismd`. Reads the configuration, starts a node and waits for shutdown.
 
 use std::io::Write;
 
@@ -11,6 +11,7 @@ mod caveats;
 mod container_init;
 mod end;
 mod etcd;
+mod help;
 mod issuer;
 mod journal;
 mod keep;
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
         print!("{}", prism_faults::list());
         return ExitCode::SUCCESS;
     }
-    let args = prism_cli::without_empty_variables(Args::command())
+    let args = help::hide_cluster_flags_in_dev(prism_cli::without_empty_variables(Args::command()))
         .try_get_matches()
         .and_then(|m| Args::read(&m));
     let args = match args {
@@ -78,7 +79,7 @@ fn main() -> ExitCode {
     match armed {
         Ok(Some(faults)) => tracing::warn!(
             faults,
-            "FAILPOINTS ARE ARMED: this server fails on purpose; unset PRISM_FAULTS to run it for work"
+            "FAILPOINTS ARE ARMED: this server will inject failures; unset PRISM_FAULTS for normal use"
         ),
         Ok(None) => {}
         Err(why) => {
@@ -112,7 +113,7 @@ fn run(settings: Settings) -> ExitCode {
             if failed.code == Fault::Usage.as_code()
                 && let Some(file) = absent =>
         {
-            let message = format!("there is no {}: {}", file.display(), failed.message);
+            let message = format!("{} does not exist: {}", file.display(), failed.message);
             fail(failed.code, 1, &message, failed.next)
         }
         Err(failed) => match places::taken(failed.code, &data) {
@@ -147,7 +148,7 @@ fn without_server(args: &Args) -> Option<ExitCode> {
         });
     }
     if let Some(into) = args.manual() {
-        let written = prism_cli::manual(Args::command(), into);
+        let written = prism_cli::manual(help::hide_cluster_flags_in_dev(Args::command()), into);
         return Some(written.map_or_else(
             |e| {
                 let message = format!("cannot write manual pages into {}: {e}", into.display());
@@ -163,7 +164,8 @@ fn without_server(args: &Args) -> Option<ExitCode> {
     let removes = matches!(args.command, Some(args::Verb::End { remove_files: true }));
     let ended = prism_sandbox::reaping_supervisors(|| match args.command {
         Some(args::Verb::Purge { yes }) => purge::purge(&directories, yes),
-        _ => end::end(&directories, removes).map(|runs| format!("ended what ran here: {runs}")),
+        _ => end::end(&directories, removes)
+            .map(|runs| format!("tasks and sandboxes stopped: {runs}")),
     });
     Some(match ended {
         Ok(told) => {
@@ -293,8 +295,8 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
             node.stop().await;
             return Err(Failed {
                 code: Fault::Contexts.as_code(),
-                message: format!("{message}; the node was stopped again"),
-                next: Some("name another place for it in XDG_CONFIG_HOME"),
+                message: format!("{message}; the node was stopped"),
+                next: Some("set XDG_CONFIG_HOME to another writable directory"),
             });
         }
     };
@@ -305,7 +307,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
             node.stop().await;
             return Err(Failed {
                 code: Fault::Unreachable.as_code(),
-                message: format!("{why}; it ends to be started again, and what runs goes on"),
+                message: format!("{why}; exiting so that systemd restarts prismd; running work continues"),
                 next: None,
             });
         }
@@ -314,7 +316,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
     if let Some(before) = before
         && let Err(e) = prism_cli::context::leave_dev(before)
     {
-        tracing::warn!(error = %e, "prismctl goes on with the context of this node");
+        tracing::warn!(error = %e, "cannot restore the previous prismctl context");
     }
     if let Some(Err(e)) = failed {
         if let prism_node::ControlError::TakenOut(_) = e {
@@ -336,15 +338,15 @@ fn leader_stopped(e: prism_node::ControlError, on_etcd: bool) -> Failed {
         .map(|c| format!(": {c}"))
         .unwrap_or_default();
     let (fault, next) = match on_etcd {
-        true => (Fault::Etcd, "see etcd, then start prismd again"),
+        true => (Fault::Etcd, "check etcd, then restart prismd"),
         false => (
             Fault::DiskFailed,
-            "see the disk of the data directory, then start prismd again",
+            "check the disk that holds the data directory, then restart prismd",
         ),
     };
     Failed {
         code: fault.as_code(),
-        message: format!("the leader stopped: {e}{cause}; what runs goes on"),
+        message: format!("the leader stopped: {e}{cause}; running work continues"),
         next: Some(next),
     }
 }
@@ -358,7 +360,7 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
         std::fs::read_to_string(settings.data_dir.with_file_name("server").join("token"))
         && let Err(why) = prism_cli::context::leave_server(token.trim_end())
     {
-        tracing::warn!(%why, "prismctl goes on with the server that this machine was");
+        tracing::warn!(%why, "prismctl still uses the context of this machine's former server");
     }
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());

@@ -1,4 +1,5 @@
-//! A server whose machine gets another address while it runs. It tells the others where it is at its start only.
+//! Detects a change of the server's IP address. A change needs a restart, because a server only advertises
+//! its address at startup.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,12 +24,12 @@ pub(crate) async fn watch(chosen: Option<SocketAddr>) -> String {
             continue;
         };
         let why = format!(
-            "this machine has the address {ip} now, and members look for this server at {chosen}"
+            "this machine's address changed to {ip}, but other nodes expect this server at {chosen}"
         );
         if notify::is_service() {
             return why;
         }
-        tracing::warn!("{why}; restart it, which tells them");
+        tracing::warn!("{why}; restart prismd to advertise the new address");
         told = Some(ip);
     }
 }

@@ -1,4 +1,4 @@
-//! Tells systemd that this server is ready, where it was started by a unit of `Type=notify`: so whoever starts it may use it at once.
+//! Reports readiness and status to systemd for `Type=notify` units.
 
 use std::ffi::OsStr;
 use std::io;
@@ -19,7 +19,7 @@ pub(crate) fn ready() {
     if let Some(socket) = std::env::var_os(VARIABLE)
         && let Err(e) = tell(&socket, b"READY=1")
     {
-        tracing::warn!(error = %e, ?socket, "systemd can't be told that this server is ready");
+        tracing::warn!(error = %e, ?socket, "cannot notify systemd that this server is ready");
     }
 }
 

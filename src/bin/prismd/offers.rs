@@ -1,4 +1,4 @@
-//! Settings of what the node offers to work, of its registries, and of its bucket.
+//! Settings for the node's volumes, devices, image registries and output bucket.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use prism_content::{Bucket, Registries};
 use prism_node::Offers;
 use prism_types::{Bytes, Name};
+
+use crate::help;
 
 pub(crate) const FILE_KEYS: [&str; 6] = [
     "volume",
@@ -20,7 +22,7 @@ pub(crate) const FILE_KEYS: [&str; 6] = [
 #[derive(Debug, Default, clap::Args, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct OfferArgs {
-    /// Offer a folder to all work by a name; may be repeated
+    /// Offer a directory to all jobs and sandboxes as a named volume; can be repeated
     #[arg(
         long,
         global = true,
@@ -28,8 +30,9 @@ pub(crate) struct OfferArgs {
         value_delimiter = ',',
         value_name = "NAME=DIR[:ro]"
     )]
+    #[arg(help_heading = help::TASKS)]
     volume: Vec<String>,
-    /// Offer a device file to all work by a name; may be repeated, also with one name
+    /// Offer a device file to all jobs and sandboxes by name; can be repeated, including with the same name
     #[arg(
         long,
         global = true,
@@ -37,8 +40,13 @@ pub(crate) struct OfferArgs {
         value_delimiter = ',',
         value_name = "NAME=FILE"
     )]
+    #[arg(help_heading = help::TASKS)]
     device: Vec<String>,
-    /// Pull images from these registries only, and from mirrors [default: any]
+    /// Copy task outputs to s3://BUCKET/PREFIX or https://HOST/BUCKET/PREFIX, using the standard AWS_* environment variables
+    #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
+    #[arg(help_heading = help::TASKS)]
+    bucket: Option<String>,
+    /// Pull images only from these comma-separated registries and from mirrors [default: any registry]
     #[arg(
         long,
         global = true,
@@ -46,8 +54,9 @@ pub(crate) struct OfferArgs {
         value_delimiter = ',',
         value_name = "HOSTS"
     )]
+    #[arg(help_heading = help::IMAGES)]
     registries: Vec<String>,
-    /// Ask this before a registry, docker.io unless named; may be repeated
+    /// Try this mirror before the registry HOST (Docker Hub by default); can be repeated
     #[arg(
         long,
         global = true,
@@ -55,13 +64,12 @@ pub(crate) struct OfferArgs {
         value_delimiter = ',',
         value_name = "[HOST=]URL"
     )]
+    #[arg(help_heading = help::IMAGES)]
     registry_mirror: Vec<String>,
-    /// What pulled images may take, packed; those unused for longest go [default: 10Gi]
+    /// Limit on the compressed size of pulled images; the least recently used are deleted first [default: 10Gi]
     #[arg(long, global = true, env = "PRISM_IMAGE_CACHE", value_name = "SIZE")]
+    #[arg(help_heading = help::IMAGES)]
     image_cache: Option<Bytes>,
-    /// Copy outputs of tasks to s3://NAME/FOLDER or https://HOST/NAME/FOLDER, with the usual AWS_ variables
-    #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
-    bucket: Option<String>,
 }
 
 fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
@@ -73,7 +81,12 @@ fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileT
     // After a boot a disk may be late, or a device unplugged.
     let found = path
         .metadata()
-        .inspect_err(|e| eprintln!("prismd: {}; it is offered once it is there", wrong(e)))
+        .inspect_err(|e| {
+            eprintln!(
+                "prismd: {}; it will be offered once the path exists",
+                wrong(e)
+            )
+        })
         .ok()
         .map(|meta| meta.file_type());
     Ok((name.parse().map_err(|e| wrong(&e))?, path, found))
@@ -92,7 +105,7 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<Offers, String> {
             .insert(name, (path, text.ends_with(":ro")))
             .is_some()
         {
-            return Err(format!("--volume {text}: its name is given twice"));
+            return Err(format!("--volume {text}: duplicate volume name"));
         }
     }
     for text in or(args.device, file.device) {
@@ -101,7 +114,7 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<Offers, String> {
             || found.is_some_and(|kind| !kind.is_char_device() && !kind.is_block_device())
         {
             return Err(format!(
-                "--device {text}: expected a device file beneath /dev"
+                "--device {text}: expected a device file under /dev"
             ));
         }
         offers.devices.entry(name).or_default().push(path);

@@ -1,4 +1,5 @@
-//! Writing to whoever started the daemon, who may have stopped reading: a pager, a terminal after Ctrl-S, a log collector that hangs.
+//! Writes to standard output and error with a timeout, since a pager, terminal or log collector may stop
+//! reading.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Where a node keeps its data, and which places the paths of its settings mean.
+//! Locates the data directory and resolves paths in the configuration.
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,7 @@ pub(crate) fn data_dir(given: Option<PathBuf>, mode: Mode) -> Result<PathBuf, St
     let mut near = beneath.iter().map(PathBuf::as_path).chain(above);
     match near.find(|place| has_data(place)) {
         Some(place) if !has_data(&data) => Err(format!(
-            "{} has no data, and {} has: was that meant? Name the right one with --data-dir",
+            "{} has no Prism data, but {} does; choose the intended directory with --data-dir",
             data.display(),
             place.display()
         )),
@@ -42,7 +42,7 @@ pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
     } else if code == Fault::DataDir.as_code() && crate::notify::is_service() && is_read_only(data)
     {
         let next = format!(
-            "see its disk; under ProtectSystem= or ProtectHome= add ReadWritePaths={} with: systemctl edit prismd",
+            "check the disk; if the unit sets ProtectSystem= or ProtectHome=, add ReadWritePaths={} with: systemctl edit prismd",
             data.display()
         );
         ("it is read-only to this service", next)
@@ -50,11 +50,11 @@ pub(crate) fn taken(code: &str, data: &Path) -> Option<(String, String)> {
         || code != Fault::DataInUse.as_code() && dirs::supervisor_of_another(data).is_some()
     {
         let whose = dirs::of_another(data)?;
-        let next = format!("{whose}; or begin anew elsewhere: --data-dir DIR");
+        let next = format!("{whose}; or use a new directory: --data-dir DIR");
         ("permission denied", next)
     } else if code == Fault::DataInUse.as_code() && is_alone_in_container() {
-        let next = "stop that one first, or give this one its own volume or --data-dir";
-        ("another container has it in use", next.to_owned())
+        let next = "stop the other container, or give this one its own volume or --data-dir";
+        ("another container is using it", next.to_owned())
     } else {
         return None;
     };
@@ -87,9 +87,7 @@ fn whole(path: PathBuf) -> Result<PathBuf, String> {
     let path = match path.strip_prefix("~") {
         Ok(rest) => std::env::home_dir()
             .filter(|home| home.is_absolute())
-            .ok_or(
-                "this account has no home directory, which `~` stands for: write the whole path",
-            )?
+            .ok_or("cannot expand `~`: this user has no home directory; use an absolute path")?
             .join(rest),
         Err(_) => path,
     };
@@ -111,7 +109,7 @@ pub(crate) fn unread_settings(args: &Args) -> Option<String> {
     let is_apart = args.command.is_some() || args.config.is_some() || args.data_dir.is_some();
     let file = dirs::SETTINGS;
     (!is_apart && dirs::has_settings())
-        .then(|| format!("{file} is not read unless it is named: prismd --config {file}"))
+        .then(|| format!("{file} is not read by default; to use it, run: prismd --config {file}"))
 }
 
 /// Warns where a server of its own starts beside the data of a worker, as when the settings or variables that made it one are lost.
@@ -121,7 +119,7 @@ pub(crate) fn note_worker_beside(data: &Path) {
         && prism_node::started_as(&worker) == Some(prism_node::StartedAs::Worker)
     {
         tracing::warn!(
-            "this is the server of a cluster of its own, though {} is of a worker of another; that one goes on with role = \"worker\" in the settings, or PRISM_ROLE=worker; if it is not needed, remove that directory",
+            "starting as the server of a separate cluster, although {} belongs to a worker of another cluster; to resume that worker, set role = \"worker\" in the configuration file or PRISM_ROLE=worker; otherwise remove that directory",
             worker.display()
         );
     }
@@ -150,7 +148,7 @@ pub(crate) fn note_service(data: &Path) {
     }
     let made = dirs::make_private(&base).and_then(|()| std::os::unix::fs::symlink(data, &link));
     if let Err(e) = made {
-        tracing::warn!(error = %e, "prismd end will find this server's work only by --data-dir");
+        tracing::warn!(error = %e, "prismd end will need --data-dir to find this server's work");
     }
 }
 

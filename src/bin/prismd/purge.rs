@@ -1,4 +1,4 @@
-//! `prismd purge`: removes all that Prism keeps for this account on this machine, or in one data directory.
+//! `prismd purge`: deletes the current user's Prism data on this machine, or one data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,24 +43,27 @@ pub(crate) fn purge(
     if let Some(dir) = directories.iter().find(|dir| end::is_served(dir)) {
         let dir = dir.display();
         let why = format!(
-            "the server, worker or run of {dir} is running: stop it first; nothing was removed"
+            "the server, worker or local run using {dir} is running: stop it first; nothing was removed"
         );
         return Err(NotEnded::Served(why));
     }
     if let Some(dir) = directories.first().filter(|_| *named && data.is_empty()) {
         let dir = dir.display();
-        return Err(format!("{dir} has no data of a server or worker; nothing was removed").into());
+        return Err(format!(
+            "{dir} is not the data directory of a server or worker; nothing was removed"
+        )
+        .into());
     }
     let others = if *named { Vec::new() } else { of_account() };
     let is_beneath = |dir: &&PathBuf| others.iter().any(|other| dir.starts_with(other));
     let places = data.iter().filter(|dir| !is_beneath(dir)).chain(&others);
     let listed: String = places.map(|p| format!("\n  {}", p.display())).collect();
     if listed.is_empty() {
-        return Ok("Prism keeps nothing here".to_owned());
+        return Ok("no Prism data found".to_owned());
     }
     if !yes {
         return Err(NotEnded::Failed(format!(
-            "nothing was removed; with --yes, what runs here is ended, and all jobs, results, sandboxes, snapshots and tokens go for good in:{listed}"
+            "nothing was removed; pass --yes to stop running work and permanently delete all jobs, results, sandboxes, snapshots and tokens in:{listed}"
         )));
     }
     let all = directories
@@ -71,7 +74,10 @@ pub(crate) fn purge(
     for dir in &data {
         OWN.iter().try_for_each(|name| remove(&dir.join(name)))?;
         if fs::remove_dir(dir).is_err() && fs::read_dir(dir).is_ok_and(|mut d| d.next().is_some()) {
-            told.push_str(&format!("\n{} has other things, which stay", dir.display()));
+            told.push_str(&format!(
+                "\n{} contains other files, which were kept",
+                dir.display()
+            ));
         }
     }
     others.iter().try_for_each(|place| remove(place))?;
@@ -102,7 +108,7 @@ fn remove(path: &Path) -> Result<(), String> {
     };
     match done {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(format!("{} is not removed: {e}", path.display()))
+            Err(format!("cannot remove {}: {e}", path.display()))
         }
         _ => Ok(()),
     }

@@ -1,5 +1,5 @@
-//! Each `prismctl run` without a server in a container that ends with this server. The engine signals only the first process, and kills
-//! the others once that is gone.
+//! Forwards shutdown to local `prismctl run` processes in the same container. The container engine signals
+//! only the main process and kills the others when it exits.
 
 use std::fs;
 use std::path::Path;

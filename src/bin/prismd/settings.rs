@@ -1,4 +1,4 @@
-//! Settings of the daemon: a flag wins over the environment, that over the file, that over the default.
+//! Merges and validates the daemon's settings. Precedence: flag, environment, configuration file, default.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use crate::issuer::{self, IssuerFile};
 use crate::keep;
 use crate::places::{beside, data_dir, default_data_dirs};
 
-const HOW_TO_START: &str = "say how to start: `prismd dev` to try things, or `prismd --bootstrap` for a server that keeps its state, `prismd --join=SERVER:4200` for another server of a cluster, or `prismd --role=worker --join=SERVER:4200` to run work for one; in a file of settings these are keys, such as `bootstrap = true`; `prismd --help` shows all";
+const HOW_TO_START: &str = "choose how to start: `prismd dev` to try Prism, `prismd --bootstrap` to create a cluster, `prismd --join=SERVER:4200` to add a server, or `prismd --role=worker --join=SERVER:4200` to add a worker; in a configuration file, use keys such as `bootstrap = true`";
 
 impl Args {
     /// From what the parser found.
@@ -84,7 +84,7 @@ impl Args {
                     && let Some(data) = &data =>
             {
                 return Err(format!(
-                    "{} has no data to go on with; if no disk is missing there, {HOW_TO_START}",
+                    "{} has no data to resume from; check that its disk is mounted, or {HOW_TO_START}",
                     data.display()
                 ));
             }
@@ -95,7 +95,7 @@ impl Args {
             data.is_ok_and(|data| prism_node::started_as(&data).is_none())
         };
         if mode == Mode::Bootstrap && join.is_none() && has_join_token() && founds() {
-            return Err("this would begin a cluster of its own, and --token-file has the join token of another: name that with --join (PRISM_JOIN), for a worker with --role=worker (PRISM_ROLE)".to_owned());
+            return Err("these settings would create a new cluster, but --token-file contains a join token for an existing one; to join it, set --join (PRISM_JOIN), plus --role=worker (PRISM_ROLE) for a worker".to_owned());
         }
         match (join, was) {
             (None, Some(StartedAs::Worker)) => Ok((mode, Vec::new())),
@@ -399,12 +399,12 @@ fn mode(verb: Option<&Verb>, bootstrap: bool, worker: bool, joins: bool) -> Resu
         (None, false) if joins && !worker => Ok(Mode::Join),
         (None, false) if worker => Ok(Mode::Worker),
         (Some(Verb::Server(_) | Verb::End { .. } | Verb::Purge { .. } | Verb::Manual { .. }), _) => {
-            Err("this command starts nothing".to_owned())
+            Err("this subcommand does not start a node".to_owned())
         }
-        (Some(_), _) | (None, true) if worker => Err("--role=worker goes with --join and --token-file, and with neither `dev` nor --bootstrap: a worker runs work for a server that is there".to_owned()),
+        (Some(_), _) | (None, true) if worker => Err("--role=worker cannot be used with `dev` or --bootstrap; a worker joins an existing cluster with --join and --token-file".to_owned()),
         (Some(Verb::Dev), false) => Ok(Mode::Dev),
         (None, true) => Ok(Mode::Bootstrap),
-        (Some(Verb::Dev), true) => Err("`dev` and --bootstrap exclude each other: `prismd dev` is for trying things, `prismd --bootstrap` keeps its work".to_owned()),
+        (Some(Verb::Dev), true) => Err("--bootstrap cannot be used with `dev`; use `prismd dev` to try Prism or `prismd --bootstrap` for a permanent server".to_owned()),
         (None, false) => Err(HOW_TO_START.to_owned()),
     }
 }
@@ -412,15 +412,15 @@ fn mode(verb: Option<&Verb>, bootstrap: bool, worker: bool, joins: bool) -> Resu
 /// The same when several servers are to found a cluster together.
 fn expect_mode(servers: u16, other: bool, joins: bool) -> Result<Mode, String> {
     if other {
-        return Err("--bootstrap-expect goes with neither `dev`, --bootstrap nor --role=worker: it starts one of several servers that found a cluster together".to_owned());
+        return Err("--bootstrap-expect cannot be used with `dev`, --bootstrap or --role=worker: it starts one of the initial servers of a new cluster".to_owned());
     }
     if !(1..=7).contains(&servers) {
         return Err(format!(
-            "--bootstrap-expect: a cluster is founded by 1 to 7 servers, not {servers}"
+            "--bootstrap-expect: expected 1 to 7 servers, found {servers}"
         ));
     }
     if servers > 1 && !joins {
-        return Err("--bootstrap-expect needs --join: name the servers that found the cluster together, such as --join=a:4200,b:4200,c:4200".to_owned());
+        return Err("--bootstrap-expect needs --join with the initial servers, such as --join=a:4200,b:4200,c:4200".to_owned());
     }
     Ok(Mode::Expect)
 }
@@ -430,7 +430,7 @@ fn time_or_never(flag: &str, given: &str) -> Result<Option<Duration>, String> {
         "never" => Ok(None),
         text => match prism_types::parse_duration(text) {
             Ok(time) if time.0 >= 1_000 => Ok(Some(Duration::from_millis(time.0))),
-            Ok(_) => Err(format!("{flag}: at least 1s, or `never`")),
+            Ok(_) => Err(format!("{flag}: expected at least 1s, or `never`")),
             Err(why) => Err(format!("{flag}: {why}, or `never`")),
         },
     }
@@ -441,8 +441,8 @@ fn strict(asked: bool, mode: Mode) -> Result<(), String> {
     match mode {
         _ if !asked => Ok(()),
         Mode::Join | Mode::Worker => Ok(()),
-        Mode::Expect => Err("--strict-join does not go with --bootstrap-expect, which waits for every server that is named".to_owned()),
-        Mode::Dev | Mode::Bootstrap => Err("--strict-join goes with --join: it is about the servers that are named there".to_owned()),
+        Mode::Expect => Err("--strict-join cannot be used with --bootstrap-expect, which already waits for every listed server".to_owned()),
+        Mode::Dev | Mode::Bootstrap => Err("--strict-join requires --join".to_owned()),
     }
 }
 
@@ -465,7 +465,7 @@ pub(crate) fn one_of(what: &str, given: &str, known: &[&str]) -> Result<String, 
     let hint = nearest(given, known.iter().copied())
         .map_or_else(String::new, |n| format!("; did you mean {n:?}"));
     Err(format!(
-        "{what}: {given:?} is none of {}{hint}",
+        "{what}: {given:?} is not one of {}{hint}",
         known.join(", ")
     ))
 }
@@ -474,7 +474,7 @@ fn read_file(path: &Path) -> Result<File, String> {
     let text = std::fs::read_to_string(path).map_err(|e| {
         const SAMPLE: &str = "/usr/share/prism/prism.toml";
         let hint = match !path.exists() && Path::new(SAMPLE).exists() {
-            true => format!("; begin it as a copy of {SAMPLE}"),
+            true => format!("; create it by copying {SAMPLE}"),
             false => String::new(),
         };
         format!("cannot read {}: {e}{hint}", path.display())
@@ -490,7 +490,7 @@ fn read_file(path: &Path) -> Result<File, String> {
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
         return Err(format!(
-            "{}: unknown key {key:?}{hint}; known are {}",
+            "{}: unknown key {key:?}{hint}; valid keys are {}",
             path.display(),
             known().collect::<Vec<_>>().join(", ")
         ));
@@ -522,7 +522,9 @@ fn tls_files(
             authorities,
         })),
         (None, None, None) => Ok(None),
-        _ => Err("--tls-cert and --tls-key go together, and --tls-ca with both".to_owned()),
+        _ => Err(
+            "--tls-cert and --tls-key must be set together, and --tls-ca requires both".to_owned(),
+        ),
     }
 }
 
@@ -548,7 +550,7 @@ mod tests {
         std::fs::write(dir.path().join("server/format"), "1").unwrap();
         let line = |at: &Path| format!("--bootstrap --data-dir={}", at.display());
         let refused = read("", &line(dir.path())).err().unwrap();
-        assert!(refused.contains("was that meant"), "{refused}");
+        assert!(refused.contains("has no Prism data"), "{refused}");
         assert!(read("", &line(&dir.path().join("server"))).is_ok());
     }
 

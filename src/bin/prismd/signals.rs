@@ -1,10 +1,10 @@
-//! What signals mean to the daemon.
+//! Handles SIGINT, SIGTERM and SIGHUP.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 fn listen(kind: SignalKind) -> Option<Signal> {
     let warn = |e: &std::io::Error| {
-        tracing::warn!(error = %e, ?kind, "a signal cannot be waited for: it ends this process at once");
+        tracing::warn!(error = %e, ?kind, "cannot install a signal handler; this signal will kill prismd without a graceful shutdown");
     };
     signal(kind).inspect_err(warn).ok()
 }
@@ -17,7 +17,7 @@ pub(crate) fn outlive_hangups() {
     tokio::spawn(async move {
         while hangups.recv().await.is_some() {
             tracing::info!(
-                "SIGHUP: going on; certificates are read when they change, settings at a restart"
+                "ignoring SIGHUP; certificates reload automatically, and configuration changes need a restart"
             );
         }
     });

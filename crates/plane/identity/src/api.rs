@@ -1,5 +1,5 @@
-//! TLS of the API. A server shows a certificate of its own issuer with the names and addresses it is reached at, and the name of the
-//! server beside them; or files that somebody else has signed. Clients show a certificate of this cluster, or none and a token.
+//! TLS for the HTTP API. The server presents a certificate from its own issuer or from user-supplied files.
+//! Clients authenticate with a cluster certificate or a token.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -62,13 +62,17 @@ impl Issuer {
             id: server,
         };
         let uri = own.to_string().try_into();
-        params.subject_alt_names = vec![SanType::URI(uri.map_err(IdentityError::make("a name"))?)];
+        params.subject_alt_names = vec![SanType::URI(
+            uri.map_err(IdentityError::make("a subject alternative name"))?,
+        )];
         for name in names {
             let name = match name.parse::<IpAddr>() {
                 Ok(address) => SanType::IpAddress(address),
                 Err(_) => {
                     let name = name.as_str().try_into();
-                    SanType::DnsName(name.map_err(IdentityError::make("a name"))?)
+                    SanType::DnsName(
+                        name.map_err(IdentityError::make("a subject alternative name"))?,
+                    )
                 }
             };
             params.subject_alt_names.push(name);
@@ -103,7 +107,7 @@ impl Shown {
         let nameless = |why: &str| NotTrusted::Nameless(why.to_owned());
         let (leaf, rest) = chain
             .split_first()
-            .ok_or_else(|| nameless("it shows no certificate"))?;
+            .ok_or_else(|| nameless("no certificate was presented"))?;
         let peer = Peer::of(leaf, rest)?;
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|e| nameless(&e.to_string()))?;
         Ok(Self {
@@ -152,7 +156,7 @@ fn accept_as(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, IdentityError> {
-    let wrong = |why: rustls::Error| IdentityError::read("the certificate of the API", why);
+    let wrong = |why: rustls::Error| IdentityError::read("the API certificate", why);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -178,7 +182,7 @@ fn accept_as(
 /// # Errors
 /// When there is none, or one is damaged.
 pub fn certificates_in(pem: &[u8]) -> Result<Vec<Vec<u8>>, IdentityError> {
-    let what = "a file of certificates (PEM)";
+    let what = "a certificate file (PEM)";
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.map_err(|why| IdentityError::read(what, why))?;
     if all.is_empty() {
@@ -195,8 +199,8 @@ pub fn key_in(pem: &[u8]) -> Result<PrivateKeyDer<'static>, IdentityError> {
     // What is wrong with a key is not told: it is a secret.
     let none = |_| {
         IdentityError::read(
-            "a file with a private key (PEM)",
-            "it has none that is known",
+            "a private key file (PEM)",
+            "it contains no key in a supported format",
         )
     };
     PrivateKeyDer::from_pem_slice(pem).map_err(none)
@@ -208,7 +212,8 @@ pub fn key_in(pem: &[u8]) -> Result<PrivateKeyDer<'static>, IdentityError> {
 /// When there is none.
 pub fn request_in(pem: &[u8]) -> Result<Vec<u8>, IdentityError> {
     let read = CertificateSigningRequestDer::from_pem_slice(pem);
-    let read = read.map_err(|why| IdentityError::read("a request for a certificate (PEM)", why))?;
+    let read =
+        read.map_err(|why| IdentityError::read("a certificate signing request (PEM)", why))?;
     Ok(read.to_vec())
 }
 
@@ -315,7 +320,7 @@ impl Known {
                     Err(other(NotTrusted::Foreign(named.cluster)))
                 }
                 _ => Err(other(NotTrusted::Nameless(
-                    "it is of no server of the cluster".to_owned(),
+                    "it does not belong to a server of this cluster".to_owned(),
                 ))),
             },
             None => verify_server_name(&parsed, name),
@@ -417,13 +422,13 @@ pub fn connect_api(anchor: Anchor, client: Option<Client>) -> Result<ClientConfi
     });
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the protocol's version", why))?
+        .map_err(|why| IdentityError::read("the TLS version", why))?
         .dangerous()
         .with_custom_certificate_verifier(known);
     let mut config = match client {
         Some((chain, key)) => builder
             .with_client_auth_cert(shown(&chain), key)
-            .map_err(|why| IdentityError::read("the certificate to be shown", why))?,
+            .map_err(|why| IdentityError::read("the client certificate", why))?,
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();

@@ -1,5 +1,5 @@
-//! What signs: the root of a cluster, and the issuer of each server beneath it. What a certificate says is made here; of a request
-//! only the public key is taken, and that whoever asks has its private half.
+//! The cluster's root CA and each server's intermediate issuer. The issuer sets every certificate field; a
+//! signing request supplies only the public key and proof of possession.
 
 use prism_types::NodeId;
 use rcgen::{
@@ -46,7 +46,7 @@ pub struct Issued {
 pub(crate) fn params(name: String, life: Lifetime) -> Result<CertificateParams, IdentityError> {
     let at = |seconds: i64| {
         OffsetDateTime::from_unix_timestamp(seconds)
-            .map_err(|why| IdentityError::read("a time", why))
+            .map_err(|why| IdentityError::read("a timestamp", why))
     };
     let mut serial = [0; 16];
     getrandom::fill(&mut serial).map_err(|why| IdentityError::Make {
@@ -67,7 +67,7 @@ pub(crate) fn params(name: String, life: Lifetime) -> Result<CertificateParams, 
 
 fn named(params: &mut CertificateParams, holder: Holder) -> Result<(), IdentityError> {
     let uri = holder.to_string().try_into();
-    let uri = uri.map_err(IdentityError::make("a name"))?;
+    let uri = uri.map_err(IdentityError::make("a subject alternative name"))?;
     params.subject_alt_names = vec![SanType::URI(uri)];
     Ok(())
 }
@@ -79,9 +79,9 @@ fn signing(params: &mut CertificateParams, beneath: u8) {
 
 /// The public key of a request, if whoever asks has the private one.
 pub(crate) fn public_key(request: &[u8]) -> Result<rcgen::PublicKey, IdentityError> {
-    let what = "a request for a certificate";
+    let what = "a certificate signing request";
     if request.len() > REQUEST_MAX {
-        let why = format!("it has {} bytes; at most {REQUEST_MAX}", request.len());
+        let why = format!("it has {} bytes; the limit is {REQUEST_MAX}", request.len());
         return Err(IdentityError::read(what, why));
     }
     let read =
@@ -125,7 +125,7 @@ impl Root {
         let mut params = params(format!("prism root {cluster}"), life)?;
         signing(&mut params, 1);
         let made = params.self_signed(&key.0);
-        let certificate = made.map_err(IdentityError::make("a root"))?;
+        let certificate = made.map_err(IdentityError::make("a root certificate"))?;
         Ok(Self {
             cluster,
             key,
@@ -194,10 +194,10 @@ fn belongs(key: &Key, certificate: &[u8]) -> Result<Lifetime, IdentityError> {
     let unread = |why: &dyn ToString| IdentityError::read("a certificate", why.to_string());
     let (rest, parsed) = X509Certificate::from_der(certificate).map_err(|why| unread(&why))?;
     if !rest.is_empty() {
-        return Err(unread(&"something follows it"));
+        return Err(unread(&"it has trailing data"));
     }
     if Pin::of(parsed.public_key().raw) != key.pin() {
-        return Err(unread(&"it is another key's"));
+        return Err(unread(&"it does not match the private key"));
     }
     Ok(Lifetime {
         from: parsed.validity().not_before.timestamp(),

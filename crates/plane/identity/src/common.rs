@@ -1,6 +1,5 @@
-//! The common token of servers that are to found a cluster together, `pb1.SECRET.CHECK`: with it they know each other before there is
-//! any authority. Everything that they need follows from its secret: the one key that both ends of a connection show, and the join
-//! token with which all but the founder then join. The secret itself is never sent.
+//! The bootstrap token, `pb1.SECRET.CHECK`, which authenticates the initial servers before a CA exists. Their
+//! shared TLS key and join token are derived from its secret, which is never sent.
 
 use std::fmt;
 use std::str::FromStr;
@@ -96,7 +95,7 @@ impl CommonToken {
         let der = PrivatePkcs8KeyDer::from(der);
         KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)
             .map(Key)
-            .map_err(IdentityError::make("a key from the common token"))
+            .map_err(IdentityError::make("a key from the bootstrap token"))
     }
 
     /// How a connection between two who have the token is taken and made: both ends show its key, and nobody else has that.
@@ -108,7 +107,9 @@ impl CommonToken {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         let made = params.self_signed(&key.0);
-        let made = made.map_err(IdentityError::make("a certificate of the common token"))?;
+        let made = made.map_err(IdentityError::make(
+            "a certificate from the bootstrap token",
+        ))?;
         let chain = [made.der().to_vec()];
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let same = Arc::new(Same {
@@ -116,7 +117,7 @@ impl CommonToken {
             provider: provider.clone(),
         });
         let wrong =
-            |why: rustls::Error| IdentityError::read("the certificate of the common token", why);
+            |why: rustls::Error| IdentityError::read("the bootstrap token's certificate", why);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(wrong)?
@@ -148,19 +149,20 @@ impl FromStr for CommonToken {
 
     /// What is wrong is said without the string, which is a secret.
     fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "a common token is one string, pb1.SECRET.CHECK, as `prismctl server bootstrap-token` prints it";
-        let bad = |what: &str| format!("this is no common token: {what}; {FORM}");
+        const FORM: &str =
+            "expected pb1.SECRET.CHECK, as printed by `prismctl server bootstrap-token`";
+        let bad = |what: &str| format!("invalid bootstrap token: {what}; {FORM}");
         let text = text.trim();
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, secret, sum] = parts[..] else {
-            return Err(bad(&format!("it has {} parts and not 3", parts.len())));
+            return Err(bad(&format!("it has {} parts instead of 3", parts.len())));
         };
         if prefix != PREFIX {
             return Err(bad("it does not begin with pb1"));
         }
         if check(&format!("{prefix}.{secret}")) != sum {
             return Err(bad(
-                "its check is wrong, so it was cut or changed on the way",
+                "its checksum does not match, so it was truncated or altered",
             ));
         }
         let secret = BASE64

@@ -1,10 +1,10 @@
-//! What goes wrong where certificates are made.
+//! Errors from creating and parsing keys and certificates.
 
 /// Why a key, a request or a certificate could not be made or used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The system gives no random numbers, or the library refuses what it was given.
-    #[error("{what} could not be made: {why}")]
+    #[error("cannot create {what}: {why}")]
     Make {
         /// What.
         what: &'static str,
@@ -12,7 +12,7 @@ pub enum IdentityError {
         why: String,
     },
     /// What was read is not what it should be.
-    #[error("{what} is damaged or of another kind: {why}")]
+    #[error("{what} is invalid: {why}")]
     Read {
         /// What.
         what: &'static str,
@@ -21,7 +21,7 @@ pub enum IdentityError {
     },
     /// The issuer's own certificate ends before what it is to sign would be of use.
     #[error(
-        "this server's issuing certificate ends at {ends} (Unix seconds): it signs nothing any more; renew it from the root"
+        "this server cannot sign certificates: its issuing certificate is valid only until {ends} (Unix seconds); renew it from the root CA"
     )]
     IssuerEnds {
         /// When, in Unix seconds.

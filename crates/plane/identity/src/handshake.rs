@@ -1,4 +1,4 @@
-//! Why a handshake failed: one word for metrics, from a set that is bounded.
+//! Maps TLS handshake failures to a bounded set of metric labels.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Who holds a certificate, as its one name says: `spiffe://CLUSTER/ROLE/ID` (the form of SPIFFE's X.509-SVID, section 2).
+//! The identity in a certificate's URI name: `spiffe://CLUSTER/ROLE/ID` (SPIFFE X.509-SVID, section 2).
 
 use std::fmt;
 use std::str::FromStr;
@@ -77,7 +77,7 @@ impl FromStr for Holder {
     fn from_str(text: &str) -> Result<Self, String> {
         let bad = |what: &str| {
             let shown: String = text.chars().take(120).collect();
-            format!("{:?} is no name of a member: {what}", shown)
+            format!("{:?} is not a valid member name: {what}", shown)
         };
         let rest = text
             .strip_prefix("spiffe://")
@@ -90,11 +90,15 @@ impl FromStr for Holder {
         };
         let role = Role::ALL.iter().find(|(_, name)| *name == role);
         Ok(Self {
-            cluster: cluster.parse().map_err(|_| bad("its cluster is no id"))?,
+            cluster: cluster
+                .parse()
+                .map_err(|_| bad("its cluster ID is invalid"))?,
             role: role
                 .map(|(role, _)| *role)
                 .ok_or_else(|| bad("its role is unknown"))?,
-            id: id.parse().map_err(|_| bad("its last part is no id"))?,
+            id: id
+                .parse()
+                .map_err(|_| bad("its last part is not a valid ID"))?,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What somebody else has signed for a member is looked at before anybody is given it: it has to be what was asked for, and nothing more.
+//! Checks that an externally issued certificate grants exactly what was requested before it is handed out.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -29,19 +29,19 @@ pub struct Wanted<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAsAsked {
     /// It cannot be read.
-    #[error("it is no certificate that can be read: {0}")]
+    #[error("the certificate cannot be parsed: {0}")]
     Damaged(String),
     /// It could sign others.
-    #[error("it is the certificate of an authority, which could sign others")]
+    #[error("it belongs to a certificate authority and could sign other certificates")]
     Authority,
     /// It is none of an authority.
-    #[error("what has signed it is no authority: {0}")]
+    #[error("its issuer is not a valid certificate authority: {0}")]
     NoAuthority(&'static str),
     /// It is for another key than that of the request.
-    #[error("it is for another key than the one that was asked for")]
+    #[error("its public key does not match the request")]
     OtherKey,
     /// It names somebody else, or several.
-    #[error("it is to name {wanted} and nobody else: {found}")]
+    #[error("it must name only {wanted}: {found}")]
     OtherName {
         /// Who was asked for.
         wanted: Holder,
@@ -49,7 +49,7 @@ pub enum NotAsAsked {
         found: String,
     },
     /// It is good for longer.
-    #[error("it is good for {seconds} s from now, and {wanted} s were asked for")]
+    #[error("it is valid for another {seconds} s, but {wanted} s were requested")]
     TooLong {
         /// Until when, from now.
         seconds: i64,
@@ -57,7 +57,7 @@ pub enum NotAsAsked {
         wanted: i64,
     },
     /// No member would take it.
-    #[error("no member would take it: {0}")]
+    #[error("other nodes would reject it: {0}")]
     NotTrusted(NotTrusted),
 }
 
@@ -70,7 +70,7 @@ fn parsed(certificate: &[u8]) -> Result<X509Certificate<'_>, NotAsAsked> {
         X509Certificate::from_der(certificate).map_err(|why| damaged(why.to_string()))?;
     match rest.is_empty() {
         true => Ok(parsed),
-        false => Err(damaged("something follows it".to_owned())),
+        false => Err(damaged("it has trailing data".to_owned())),
     }
 }
 
@@ -89,7 +89,7 @@ pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), NotAsAsked> {
     let damaged = |why: x509_parser::error::X509Error| NotAsAsked::Damaged(why.to_string());
     let constraints = parsed.basic_constraints().map_err(damaged)?;
     if !constraints.is_some_and(|c| c.value.ca) {
-        return Err(NotAsAsked::NoAuthority("it does not say that it is one"));
+        return Err(NotAsAsked::NoAuthority("it lacks the CA basic constraint"));
     }
     let uses = parsed.key_usage().map_err(damaged)?;
     if uses.is_some_and(|uses| !uses.value.key_cert_sign()) {
@@ -97,7 +97,9 @@ pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), NotAsAsked> {
     }
     let life = parsed.validity();
     if now < life.not_before.timestamp() - SLACK || now > life.not_after.timestamp() {
-        return Err(NotAsAsked::NoAuthority("it is not good now"));
+        return Err(NotAsAsked::NoAuthority(
+            "it has expired or is not yet valid",
+        ));
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The one string that a node joins with: `pj1.ID.SECRET.PIN.CHECK`. The pin of the cluster's root is a part of it, so that it cannot be
-//! left out; with it the new node knows whom it talks to before it says anything.
+//! The join token, `pj1.ID.SECRET.PIN.CHECK`. It embeds the root CA's pin, so a new node always authenticates
+//! the server before sending anything.
 
 use std::fmt;
 use std::str::FromStr;
@@ -134,8 +134,9 @@ impl FromStr for JoinToken {
 
     /// What is wrong is said without the string, which is a secret.
     fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "a join token is one string, pj1.ID.SECRET.PIN.CHECK, as `prismctl server join-token` prints it";
-        let bad = |what: &str| format!("this is no join token: {what}; {FORM}");
+        const FORM: &str =
+            "expected pj1.ID.SECRET.PIN.CHECK, as printed by `prismctl server join-token`";
+        let bad = |what: &str| format!("invalid join token: {what}; {FORM}");
         // Through a terminal, as with `docker exec -t`, the notes are saved with it.
         let mut own = text.lines().filter(|line| line.starts_with(PREFIX));
         let text = own
@@ -148,7 +149,7 @@ impl FromStr for JoinToken {
         }
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, id, secret, pin, sum] = parts[..] else {
-            return Err(bad(&format!("it has {} parts and not 5", parts.len())));
+            return Err(bad(&format!("it has {} parts instead of 5", parts.len())));
         };
         if prefix != PREFIX {
             return Err(bad("it does not begin with pj1"));
@@ -156,11 +157,13 @@ impl FromStr for JoinToken {
         let body = text.rsplit_once('.').map_or("", |(body, _)| body);
         if check(body) != sum {
             return Err(bad(
-                "its check is wrong, so it was cut or changed on the way",
+                "its checksum does not match, so it was truncated or altered",
             ));
         }
         Ok(Self {
-            id: id.parse().map_err(|_| bad("its second part is no id"))?,
+            id: id
+                .parse()
+                .map_err(|_| bad("its second part is not a valid ID"))?,
             secret: bytes(secret)
                 .map(JoinSecret)
                 .ok_or_else(|| bad("its secret is malformed"))?,

@@ -1,4 +1,4 @@
-//! A private key: made on its node, kept in its directory, never sent. ECDSA on P-256, which every TLS library knows.
+//! Private keys, generated and stored on the node. Uses ECDSA P-256, which every TLS library supports.
 
 use std::fmt;
 
@@ -54,7 +54,7 @@ impl Key {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         let made = params.serialize_request(&self.0);
-        let made = made.map_err(IdentityError::make("a request for a certificate"))?;
+        let made = made.map_err(IdentityError::make("a certificate signing request"))?;
         Ok(made.der().to_vec())
     }
 

@@ -1,9 +1,6 @@
-//! Who is who in a cluster: the authority and what it signs, the names in certificates, the one string that a node joins with, and
-//! who is let in on a connection.
-//!
-//! A cluster has a root, whose certificate every node trusts. Each server has an issuer of its own beneath it, whose key stays on
-//! that server; it signs the certificates of nodes, which live for a day. What a certificate says is made by the issuer: of a
-//! request only the public key is taken. Nothing here listens, and nothing reads a clock: the time is given.
+//! The cluster's PKI: certificate authorities, member identities, join tokens and peer verification. Every
+//! node trusts the root CA; each server has its own issuer, which signs one-day node certificates. This crate
+//! opens no sockets, and callers supply the time.
 
 mod api;
 mod authority;

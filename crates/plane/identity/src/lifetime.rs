@@ -1,4 +1,4 @@
-//! How long certificates live, and when they are renewed.
+//! Certificate lifetimes and renewal times.
 
 /// From when until when a certificate is good, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! To see whose server listens somewhere, before one knows whom to trust: a hint, over which nothing may be sent.
+//! TLS configuration for inspecting an unverified server's certificate. The result is only a hint; never send
+//! data over such a connection.
 
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ pub fn connect_unjudged() -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the protocol's version", why))?
+        .map_err(|why| IdentityError::read("the TLS version", why))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Anyone(provider)))
         .with_no_client_auth();

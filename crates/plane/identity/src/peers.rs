@@ -1,5 +1,4 @@
-//! TLS 1.3 between members: both ends show certificates, and both are judged by [`Trust`]. Nothing is resumed, so that every
-//! connection is judged anew.
+//! Mutual TLS 1.3 between nodes. Session resumption is disabled so that every connection is verified.
 
 use std::fmt;
 use std::sync::Arc;
@@ -123,7 +122,7 @@ fn last_moment(certificate: &[u8]) -> Option<UnixTime> {
 }
 
 pub(crate) fn too_old() -> rustls::Error {
-    rustls::Error::General("only TLS 1.3 is spoken here".to_owned())
+    rustls::Error::General("only TLS 1.3 is supported".to_owned())
 }
 
 /// What both ends check of signatures: the same, and only TLS 1.3's.

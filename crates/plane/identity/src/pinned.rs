@@ -1,5 +1,5 @@
-//! TLS before one is a member: a new node has no certificate, and knows of the cluster only the pin in its join token. The server
-//! shows its chain up to the root; the pin says that this is the root meant, before anything is sent.
+//! TLS for a joining node that has no certificate yet. The server's chain is verified against the root pin in
+//! the join token before anything is sent.
 
 use std::sync::Arc;
 
@@ -95,7 +95,7 @@ pub fn connect_pinned(pin: Pin) -> Result<ClientConfig, IdentityError> {
     });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the protocol's version", why))?
+        .map_err(|why| IdentityError::read("the TLS version", why))?
         .dangerous()
         .with_custom_certificate_verifier(pinned)
         .with_no_client_auth();

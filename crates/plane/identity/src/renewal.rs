@@ -1,4 +1,4 @@
-//! Whether a certificate that has appeared in the place of the API's is a renewal of it.
+//! Checks whether a replacement API certificate is a renewal of the current one.
 
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use x509_parser::time::ASN1Time;
@@ -17,6 +17,6 @@ pub fn no_renewal(old: &[u8], new: &[u8], now: i64) -> Option<&'static str> {
     let (before, after) = (names(&old), names(&new));
     let is_anothers = !before.is_empty() && !before.iter().any(|name| after.contains(name));
     is_anothers.then_some(
-        "it is for none of the names of the one before; if that is meant, restart the server",
+        "it shares no names with the previous certificate; if that is intended, restart the server",
     )
 }

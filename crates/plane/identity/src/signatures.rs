@@ -1,4 +1,4 @@
-//! What every verifier here checks of signatures: the same, and only TLS 1.3's.
+//! TLS 1.3 signature checks shared by all certificate verifiers.
 
 /// That the other end has the key, and not only a copy of the certificate, is shown by its signature.
 macro_rules! signatures {

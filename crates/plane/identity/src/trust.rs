@@ -1,4 +1,4 @@
-//! Whom this node trusts now: the roots of its cluster, and who is denied. Both change while connections live.
+//! The trusted root CAs and the denylist. Both can change while connections are open.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -58,25 +58,25 @@ pub struct Denied {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotTrusted {
     /// Its certificate is over.
-    #[error("its certificate has expired; its clock and ours are to be right")]
+    #[error("its certificate has expired; check the clocks on both machines")]
     Expired,
     /// Its certificate begins later.
-    #[error("its certificate is not good yet; its clock and ours are to be right")]
+    #[error("its certificate is not yet valid; check the clocks on both machines")]
     NotYet,
     /// Nobody we trust signed it.
-    #[error("no root of this cluster stands behind its certificate")]
+    #[error("its certificate does not chain to a root CA of this cluster")]
     Stranger,
     /// The certificate is not made for this, or what is beneath a root is wrong.
-    #[error("its certificate is not good: {0}")]
+    #[error("its certificate is invalid: {0}")]
     Unfit(String),
     /// The certificate does not say who holds it, or says it in several ways.
-    #[error("its certificate names no member: {0}")]
+    #[error("its certificate does not identify a cluster member: {0}")]
     Nameless(String),
     /// It is of another cluster.
-    #[error("it is a member of cluster {0}, which is another one")]
+    #[error("it belongs to another cluster, {0}")]
     Foreign(ClusterId),
     /// Its role may not come here.
-    #[error("it is a {found}; here only {wanted} may come")]
+    #[error("it is a {found}; only {wanted} may connect here")]
     WrongRole {
         /// Its role.
         found: Role,
@@ -145,13 +145,13 @@ fn made(
     let mut store = RootCertStore::empty();
     for root in shown {
         let added = store.add(CertificateDer::from(root.clone()));
-        added.map_err(|why| IdentityError::read("a root's certificate", why))?;
+        added.map_err(|why| IdentityError::read("a root certificate", why))?;
     }
     let roots = Arc::new(store);
     let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
     let clients = clients
         .build()
-        .map_err(|why| IdentityError::read("the roots", why))?;
+        .map_err(|why| IdentityError::read("the set of root certificates", why))?;
     Ok(Arc::new(Now {
         shown: shown.to_vec(),
         roots,
@@ -301,7 +301,7 @@ impl Denied {
         let id = peer.holder.id;
         match &self.all_but {
             Some(list) if !list.contains(&id) => {
-                let what = format!("node {id}, which is not on the list of those allowed,");
+                let what = format!("node {id}, which is not on the allowlist,");
                 Err(NotTrusted::Denied(what))
             }
             _ => Ok(()),
@@ -338,10 +338,10 @@ pub(crate) fn holder(certificate: &[u8]) -> Result<Holder, NotTrusted> {
     let names = parsed
         .subject_alternative_name()
         .map_err(|e| NotTrusted::Nameless(e.to_string()))?
-        .ok_or_else(|| nameless("it has no name at all"))?;
+        .ok_or_else(|| nameless("it has no subject alternative name"))?;
     match names.value.general_names[..] {
         [GeneralName::URI(uri)] => uri.parse().map_err(NotTrusted::Nameless),
-        [_] => Err(nameless("its name is no URI")),
+        [_] => Err(nameless("its subject alternative name is not a URI")),
         ref all => Err(NotTrusted::Nameless(format!("it has {} names", all.len()))),
     }
 }

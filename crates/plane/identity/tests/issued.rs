@@ -1,4 +1,4 @@
-//! What somebody else has signed: taken when it is what was asked for, whatever is changed of it not.
+//! Tests that externally issued certificates are accepted only if they match the request.
 
 use prism_identity::{
     ClusterId, Holder, Issuer, Key, Lifetime, NotAsAsked, Role, Root, Wanted, check_authority,

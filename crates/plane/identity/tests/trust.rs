@@ -1,4 +1,4 @@
-//! Handshakes in memory: members are let in, and nobody else, for the reason that is told.
+//! In-memory TLS handshakes: members are accepted, and other peers are rejected with the right reason.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -167,7 +167,7 @@ fn roles_are_checked_and_not_only_signatures() {
     assert_eq!(why.kind(), "wrong_role");
     assert_eq!(
         why.to_string(),
-        "it is a worker; here only servers may come"
+        "it is a worker; only servers may connect here"
     );
     // Nor is a worker or a client answered to that listens where a server should.
     let trust = cluster.trust();
@@ -522,7 +522,7 @@ fn a_request_gives_nothing_but_its_key() {
     let why = cluster
         .issuer
         .sign(&long, (Role::Worker, node(2)), Lifetime::day(now()));
-    assert!(why.unwrap_err().to_string().contains("at most 4096"));
+    assert!(why.unwrap_err().to_string().contains("limit is 4096"));
 }
 
 #[test]

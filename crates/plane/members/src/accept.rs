@@ -1,5 +1,5 @@
-//! The listener to which members come. Until it is known who somebody is, they have a place for ten seconds at most, and when all
-//! places are taken the one who has been there longest goes: who says nothing keeps nobody out who does.
+//! Accepts cluster connections. An unauthenticated connection holds a slot for at most ten seconds, and the
+//! oldest is evicted when slots run out, so idle connections cannot lock out real nodes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -134,7 +134,7 @@ pub fn serve(
                     tokio::spawn(welcome(stream, from, listener.clone(), place, stop.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection of a member is not accepted");
+                    tracing::warn!(%error, "cannot accept a cluster connection");
                     tokio::time::sleep(BREATH).await;
                 }
             }
@@ -164,7 +164,7 @@ async fn welcome(
             if !is_judged(&error) {
                 let reason = handshake_kind(&error);
                 listener.connections.refuse(reason);
-                tracing::info!(%from, reason, %error, "a connection of a member is refused");
+                tracing::info!(%from, reason, %error, "refused a cluster connection");
             }
             return;
         }
@@ -196,11 +196,11 @@ async fn welcome(
     match done {
         Ok(()) => {}
         Err(Ended::Over(error)) => {
-            tracing::info!(%from, ?purpose, %error, "a connection of a member ends");
+            tracing::info!(%from, ?purpose, %error, "cluster connection closed");
         }
         Err(Ended::Refused(reason, error)) => {
             listener.connections.refuse(reason);
-            tracing::info!(%from, ?purpose, reason, %error, "a connection of a member is refused");
+            tracing::info!(%from, ?purpose, reason, %error, "refused a cluster connection");
         }
     }
 }
@@ -223,7 +223,7 @@ async fn shake(
         return Err(strange(why));
     };
     let face = listener.face(purpose);
-    let face = face.ok_or_else(|| strange("this server has no common token".to_owned()))?;
+    let face = face.ok_or_else(|| strange("this server has no bootstrap token".to_owned()))?;
     let stream = start.into_stream(face).await?;
     Ok((purpose, stream))
 }
@@ -232,12 +232,12 @@ async fn shake(
 fn other_version(asked: &[&[u8]]) -> String {
     let ours = |name: &&&[u8]| name.starts_with(b"prism/");
     let Some(name) = asked.iter().find(ours) else {
-        return "it speaks no protocol of ours".to_owned();
+        return "the peer offered no Prism protocol".to_owned();
     };
     let name: String = String::from_utf8_lossy(name).chars().take(40).collect();
     let of = name.rsplit_once('/').map_or(&*name, |(of, _)| of);
     format!(
-        "it speaks {name:?}, and here {of}/1 is needed; bring the older one within one version of the other"
+        "the peer speaks {name:?}, but this server needs {of}/1; upgrade the older node to within one version of the newer"
     )
 }
 
@@ -259,7 +259,7 @@ async fn not_begun(control: &Control, member: NodeId, why: WireError) -> Ended {
         versions(theirs_min, theirs_max),
         versions(ours_min, ours_max)
     );
-    tracing::warn!(%member, %why, "a node of another version is not let in");
+    tracing::warn!(%member, %why, "rejected a node with an incompatible version");
     Ended::Refused("version", io::Error::other(why))
 }
 
@@ -285,11 +285,11 @@ async fn join(
             tracing::info!(%node, %name, %from, "a node has joined");
         }
         Answer::Elsewhere(leader) => {
-            tracing::debug!(%node, %leader, "a node is sent to the leader")
+            tracing::debug!(%node, %leader, "redirected a node to the leader")
         }
         Answer::No(why) => {
             listener.connections.refuse("join");
-            tracing::warn!(%node, %name, %from, %why, "a node is not let in");
+            tracing::warn!(%node, %name, %from, %why, "rejected a join request");
         }
     }
     Ok(tell(stream, &answer).await?)
@@ -301,7 +301,7 @@ async fn renew(stream: &mut TlsStream<TcpStream>, listener: &ClusterListener) ->
     let answer = listener.renew(&peer, &request).await;
     if let Answer::No(why) = &answer {
         listener.connections.refuse("renew");
-        tracing::warn!(member = %peer.holder, %why, "a certificate is not renewed");
+        tracing::warn!(member = %peer.holder, %why, "rejected a certificate renewal");
     }
     Ok(tell(stream, &answer).await?)
 }
@@ -310,7 +310,7 @@ async fn root(stream: &mut TlsStream<TcpStream>, listener: &ClusterListener) -> 
     let peer = peer(stream)?;
     let question: AskRoot = exchange::receive(stream).await?;
     let answer = listener.give_root(&question);
-    tracing::info!(server = %peer.holder.id, given = answer.is_some(), "a server asks for the key of a root");
+    tracing::info!(server = %peer.holder.id, given = answer.is_some(), "a server requested a root CA key");
     Ok(tell(stream, &answer).await?)
 }
 
@@ -330,10 +330,10 @@ async fn cohort(
     listener: &ClusterListener,
 ) -> Result<(), Ended> {
     let belongs = listener.belongs();
-    let belongs = belongs.ok_or_else(|| io::Error::other("this server has no root"))?;
+    let belongs = belongs.ok_or_else(|| io::Error::other("this server has no root certificate"))?;
     let said = Said::Belongs(belongs);
     let told = crate::cohort::answer(stream, &said);
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the answer is not read");
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
     tokio::time::timeout(PATIENCE, told).await.map_err(late)??;
     Ok(())
 }
@@ -347,7 +347,8 @@ async fn linked(
 ) -> Result<(), Ended> {
     let connection = listener.connections.enter(peer(&stream)?, &listener.trust);
     let connection = connection.map_err(|why| Ended::Refused(why.kind(), io::Error::other(why)))?;
-    let hook = hook.ok_or_else(|| over("this server is alone"))?;
+    let hook =
+        hook.ok_or_else(|| over("this server does not accept connections from other servers"))?;
     let sent_away = async {
         connection.leave.cancelled().await;
         tokio::time::sleep(grace).await;
@@ -373,7 +374,7 @@ async fn tell<T: serde::Serialize>(
         exchange::send(stream, answer).await?;
         tokio::io::AsyncWriteExt::shutdown(stream).await
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the answer is not read");
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
     tokio::time::timeout(PATIENCE, told).await.map_err(late)?
 }
 
@@ -388,7 +389,7 @@ fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
     let shown = stream.get_ref().1.peer_certificates();
     match shown.and_then(<[_]>::split_first) {
         Some((leaf, rest)) => Peer::of(leaf, rest).map_err(io::Error::other),
-        None => Err(io::Error::other("it shows no certificate")),
+        None => Err(io::Error::other("the peer presented no certificate")),
     }
 }
 
@@ -403,7 +404,7 @@ async fn session(
     let connection = listener.connections.enter(peer, &listener.trust);
     let connection = connection.map_err(|why| Ended::Refused(why.kind(), io::Error::other(why)))?;
     let control = listener.links.seats.here();
-    let control = control.ok_or_else(|| over("this server does not lead"))?;
+    let control = control.ok_or_else(|| over("this server is not the leader"))?;
     let (end, far) = prism_link::pair();
     let carried = Box::pin(prism_wire::carry_control(stream, far)).await;
     let (link, carried) = match carried {
@@ -425,7 +426,7 @@ async fn session(
                 if let WireError::Protocol(_) = &why {
                     listener.connections.refuse("malformed");
                 }
-                tracing::info!(node = %member, %why, "a worker's connection is over");
+                tracing::info!(node = %member, %why, "worker disconnected");
             }
             () = connection.leave.cancelled() => {}
             () = stop.cancelled() => {}
@@ -438,7 +439,7 @@ async fn session(
     };
     served.map_err(|why| {
         listener.connections.refuse("session");
-        tracing::warn!(node = %member, %why, "a session is refused");
+        tracing::warn!(node = %member, %why, "refused a worker session");
         over(why)
     })
 }

@@ -1,4 +1,4 @@
-//! Lets new members in and renews their certificates: what only the leader decides.
+//! Handles join and certificate renewal requests on the leader.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,8 @@ use crate::exchange::{Answer, Ask, ForServer, Given};
 use crate::vault::{Beneath, other_issuer};
 
 pub(crate) fn no_issuer() -> Rejection {
-    let why = "this server has no issuer, or not the root above it; ask another";
+    let why =
+        "this server lacks an issuing certificate or its root certificate; try another server";
     Rejection::retryable(Reason::Unsupported, why)
 }
 
@@ -21,11 +22,10 @@ pub(crate) fn no_issuer() -> Rejection {
 fn other_store(on_etcd: bool) -> Rejection {
     let why = match on_etcd {
         true => {
-            "an etcd keeps this cluster's state, and a server that joins it has to use the same: start it with --store=etcd, \
-             and the endpoints and the prefix of the other servers; the token is not used up"
+            "this cluster stores its state in etcd; start this server with --store=etcd and the same endpoints and prefix as the other servers; the token was not consumed"
         }
         false => {
-            "this cluster's servers keep its state themselves: start this one without --store=etcd; the token is not used up"
+            "this cluster uses the built-in Raft store; start this server without --store=etcd; the token was not consumed"
         }
     };
     Rejection::new(Reason::Conflict, why)
@@ -46,7 +46,7 @@ impl ClusterListener {
             Seat::Here(control) => Ok(control),
             Seat::There(address) => Err(Answer::Elsewhere(address)),
             Seat::Nowhere => {
-                let why = "no server leads the cluster now; nothing was changed: try again";
+                let why = "the cluster currently has no leader; nothing was changed; try again";
                 Err(Answer::No(Rejection::retryable(Reason::NotLeader, why)))
             }
         }
@@ -103,7 +103,10 @@ impl ClusterListener {
         if let Some(server) = ask.server {
             let number = control.read(|s| s.server(ask.node).map(|s| s.number)).await;
             let number = number.ok_or_else(|| {
-                Rejection::retryable(Reason::Internal, "the new server has no number yet")
+                Rejection::retryable(
+                    Reason::Internal,
+                    "the new server has not been assigned a server number yet",
+                )
             })?;
             if by_vault {
                 return Ok(Answer::ByVault(Box::new(self.as_vaulted(given, number)?)));
@@ -152,7 +155,7 @@ impl ClusterListener {
         if known != Some(key.0) {
             return Err(Rejection::new(
                 Reason::Forbidden,
-                format!("node {id} is no member with this key; it is to join again"),
+                format!("node {id} is not registered with this key and must join again"),
             ));
         }
         let signed = self.sign_by_vault(request, peer.holder.role, id).await?;

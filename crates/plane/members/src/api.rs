@@ -1,5 +1,4 @@
-//! How a server shows itself to those who use its API: a certificate of its own issuer for the names that it is reached at, with a key
-//! that is made at each start and never kept.
+//! Issues the server's API certificate. Its key is generated at each start and never stored.
 
 use std::sync::{Arc, PoisonError};
 
@@ -139,7 +138,7 @@ impl ClusterListener {
     ) -> Result<Vec<Vec<u8>>, Rejection> {
         self.may_sign()?;
         if self.is_vaulted() {
-            let why = "Vault signs for this cluster, and for its servers and workers only; nothing was changed: make a token instead, with prismctl token create";
+            let why = "this cluster uses Vault, which issues certificates only to servers and workers; nothing was changed; use a token instead: prismctl token create";
             return Err(Rejection::new(Reason::Unsupported, why));
         }
         let me = self.me();

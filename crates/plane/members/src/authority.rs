@@ -1,4 +1,4 @@
-//! What a server signs with.
+//! A server's signing keys and CA certificates.
 
 use prism_identity::{ClusterId, IdentityError, Issued, Issuer, Key, Lifetime, Role, Root};
 use prism_types::NodeId;
@@ -51,8 +51,8 @@ impl Authority {
         now: i64,
     ) -> Result<Vec<u8>, IdentityError> {
         let root = self.root_key.as_ref().ok_or_else(|| IdentityError::Make {
-            what: "an issuer",
-            why: "the root's key is not kept on this server".to_owned(),
+            what: "an issuing certificate",
+            why: "this server does not have the root CA key".to_owned(),
         })?;
         root.sign_issuer(request, server, Lifetime::year(now))
     }

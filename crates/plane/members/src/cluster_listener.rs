@@ -1,5 +1,5 @@
-//! What a server is to the other members of its cluster: who it is, whom it trusts, and how it reaches them. [`crate::accept`] takes in who
-//! comes, [`crate::admission`] lets new members in, [`crate::upkeep`] keeps all of it as the cluster has it.
+//! A server's identity, trust settings and outgoing cluster connections, shared by [`crate::accept`],
+//! [`crate::admission`] and [`crate::upkeep`].
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -131,7 +131,7 @@ impl ClusterListener {
                     Err(why) => last = Some(why),
                 }
             }
-            let nothing = || std::io::Error::other("the name has no address");
+            let nothing = || std::io::Error::other("the host name resolves to no address");
             Err(last.unwrap_or_else(|| MemberError::Unknown(address.to_owned(), nothing())))
         })
     }

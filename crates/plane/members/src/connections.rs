@@ -1,4 +1,4 @@
-//! Who is connected, so that whoever is not let in any more can be sent away; and who was refused, counted.
+//! Tracks open connections so that revoked peers can be disconnected, and counts refused connections.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -106,7 +106,7 @@ impl Connections {
             if let Err(why) = trust.still(peer)
                 && !leave.is_cancelled()
             {
-                tracing::warn!(member = %peer.holder, %why, "a connection is closed");
+                tracing::warn!(member = %peer.holder, %why, "closing a connection that is no longer trusted");
                 *refused.entry(why.kind()).or_default() += 1;
                 leave.cancel();
             }

@@ -1,4 +1,4 @@
-//! The other side: a node that joins, comes for its session, and renews its certificate.
+//! The client side of cluster connections: joining, opening a session and renewing a certificate.
 
 use std::io;
 use std::net::SocketAddr;
@@ -89,7 +89,7 @@ pub(crate) async fn reach(
             .connect(name, stream)
             .await
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "no answer in time");
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a response");
     let reached = tokio::time::timeout(PATIENCE, reached).await.map_err(late);
     reached.and_then(|done| done).map_err(|why| {
         if verdict(&why) {
@@ -127,13 +127,13 @@ pub(crate) async fn ask<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
         }
         Err(why) if is_alert(&why, AlertDescription::CertificateExpired) => {
             let why = io::Error::other(
-                "it takes this node's certificate for expired or not valid yet: do the two clocks differ?",
+                "the server considers this node's certificate expired or not yet valid; check the clocks on both machines",
             );
             Err(MemberError::Unreachable { address, why })
         }
         Err(why) if why.kind() == io::ErrorKind::InvalidData => Err(MemberError::Protocol {
             address,
-            what: "its answer",
+            what: "malformed data",
         }),
         Err(why) => Err(MemberError::Unreachable { address, why }),
     }
@@ -158,7 +158,7 @@ async fn led(from: SocketAddr, to: &str) -> Result<SocketAddr, MemberError> {
     let found = found.ok().and_then(|mut all| all.next());
     found.ok_or(MemberError::Protocol {
         address: from,
-        what: "an address of the leader that leads nowhere",
+        what: "a leader address that cannot be resolved",
     })
 }
 
@@ -235,7 +235,7 @@ pub fn join<'a>(
 }
 
 fn undecided() -> MemberError {
-    let why = "the servers send each other's callers back and forth: no leader is settled";
+    let why = "too many redirects: the servers do not agree on a leader yet";
     MemberError::Refused(Rejection::retryable(Reason::NotLeader, why))
 }
 
@@ -327,7 +327,7 @@ fn note_mistrust(why: &NotTrusted) {
     static SAID: AtomicI64 = AtomicI64::new(0);
     let period = crate::unix_now() / 10;
     if SAID.swap(period, Ordering::Relaxed) != period {
-        tracing::warn!(%why, "a server is not to be trusted");
+        tracing::warn!(%why, "a server failed certificate verification");
     }
 }
 
@@ -361,7 +361,7 @@ pub(crate) fn dial<'a>(
         let differs = shown.is_some_and(|chain| trust.differs(chain, crate::unix_now()));
         let peer = match shown.and_then(<[_]>::split_first) {
             Some((leaf, rest)) => Peer::of(leaf, rest).map_err(|why| why.to_string()),
-            None => Err("it shows no certificate".to_owned()),
+            None => Err("it presented no certificate".to_owned()),
         };
         let peer = peer.map_err(|why| MemberError::NotTrusted { address, why })?;
         Ok(Dialled {

@@ -1,4 +1,4 @@
-//! What goes wrong between members.
+//! Errors in communication between nodes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use prism_types::Rejection;
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// Nobody answers there, or the connection broke.
-    #[error("no connection to {address}: {why}; nothing was changed; it can be tried again")]
+    #[error("no connection to {address}: {why}; nothing was changed, so it is safe to retry")]
     Unreachable {
         /// Where.
         address: SocketAddr,
@@ -18,7 +18,7 @@ pub enum MemberError {
         why: io::Error,
     },
     /// Whoever answers there is not who should.
-    #[error("{address} is not to be trusted: {why}; nothing was sent to it")]
+    #[error("{address} is not trusted: {why}; nothing was sent to it")]
     NotTrusted {
         /// Where.
         address: SocketAddr,
@@ -27,21 +27,21 @@ pub enum MemberError {
     },
     /// A server of the cluster, which has proven that it is one, keeps this node out.
     #[error(
-        "the server at {address} keeps this node out: it was removed from the cluster, or denied"
+        "the server at {address} blocks this node, which was removed from the cluster or denied"
     )]
     KeptOut {
         /// Where.
         address: SocketAddr,
     },
     /// A server's name leads nowhere.
-    #[error("cannot find {0}: {1}; nothing was changed")]
+    #[error("cannot resolve {0}: {1}; nothing was changed")]
     Unknown(String, io::Error),
     /// The cluster said no.
     #[error("{0}")]
     Refused(#[from] Rejection),
     /// It speaks TLS, and none of the protocols that members speak.
     #[error(
-        "{address} is not where members of this version come to: it may be the port of the API (8008) in the place of that of --serf (4200), or a server of another version"
+        "{address} does not speak this version's cluster protocol; check that it is the --serf port (4200), not the API port (8008), and that the server runs a compatible version"
     )]
     OtherProtocol {
         /// Where.
@@ -49,7 +49,7 @@ pub enum MemberError {
     },
     /// What was said is not understood.
     #[error(
-        "{address} said something that is not understood: {what}; is it a server of another version?"
+        "{address} sent an unexpected response: {what}; check that it runs a compatible version"
     )]
     Protocol {
         /// Where.
@@ -61,6 +61,6 @@ pub enum MemberError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// What is kept of this node cannot be read or written.
-    #[error("cannot keep who this node is: {0}")]
+    #[error("cannot read or write this node's identity: {0}")]
     Kept(io::Error),
 }

@@ -1,4 +1,4 @@
-//! One question and one answer over a connection, each with its length before it.
+//! One length-prefixed request and response over a connection.
 
 use std::io;
 use std::time::Duration;
@@ -174,7 +174,7 @@ where
         let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
         if length > MOST {
             return Err(invalid(format!(
-                "a message of {length} bytes, at most {MOST}"
+                "the message has {length} bytes; the limit is {MOST}"
             )));
         }
         let mut body = vec![0; length];
@@ -184,10 +184,10 @@ where
         if rest.is_empty() {
             Ok(message)
         } else {
-            Err(invalid("something follows the message"))
+            Err(invalid("trailing data after the message"))
         }
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "nothing came in time");
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
     tokio::time::timeout(PATIENCE, received)
         .await
         .map_err(late)?

@@ -1,4 +1,4 @@
-//! A connection that this server has dialled, which takes nothing more once the other end is kept out.
+//! An outgoing connection that stops accepting data once its peer is revoked.
 
 use std::io;
 use std::pin::Pin;

@@ -1,21 +1,19 @@
-//! How the members of a cluster meet: what a node keeps of who it is, how a new one is let in, and the one listener to which members
-//! come. What a connection is for is said by its protocol name (ALPN); who may come for that, by certificates.
+//! Cluster identity, joining and the listener for other nodes. ALPN selects a connection's protocol, and
+//! certificates authorize it. Followers redirect leader-only requests.
 //!
-//! | protocol | who comes | for |
+//! | Protocol | Client | Purpose |
 //! |---|---|---|
-//! | `prism/join/1` | a new node, with a join token | to become a member |
-//! | `prism/join-etcd/1` | a new server, with a join token | the same, where an etcd keeps the state |
-//! | `prism/join-vault/1` | a new server, with a join token | the same, where Vault signs |
-//! | `prism/renew/1` | members | a new certificate for the key they have |
-//! | `prism/return/1` | workers whose certificate is out of date | the same |
-//! | `prism/session/1` | workers and servers | the session of what runs work there ([`prism_wire`]) |
-//! | `prism/where/1` | members | to learn who leads; a server says where it is |
-//! | `prism/raft/1` | servers | to replicate the store |
-//! | `prism/api/1` | servers | requests to the API that they were asked and do not decide |
-//! | `prism/root/1` | servers | the key of a root, while the root is changed |
-//! | `prism/cohort/1` | servers with the common token | to found a cluster together ([`cohort`]) |
-//!
-//! What only the leader can answer is asked of it: whoever asks another server is told where it is.
+//! | `prism/join/1` | new node with a join token | join the cluster |
+//! | `prism/join-etcd/1` | new server with a join token | join a cluster that uses etcd |
+//! | `prism/join-vault/1` | new server with a join token | join a cluster that uses Vault |
+//! | `prism/renew/1` | any member | renew a certificate for the same key |
+//! | `prism/return/1` | worker | renew an expired certificate |
+//! | `prism/session/1` | any member | worker session ([`prism_wire`]) |
+//! | `prism/where/1` | any member | find the leader; report a server's address |
+//! | `prism/raft/1` | server | replicate the store |
+//! | `prism/api/1` | server | forward API requests |
+//! | `prism/root/1` | server | fetch a root CA key during rotation |
+//! | `prism/cohort/1` | server with the bootstrap token | bootstrap a cluster ([`cohort`]) |
 
 #![forbid(unsafe_code)]
 

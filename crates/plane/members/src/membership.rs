@@ -1,4 +1,4 @@
-//! Who a node is in its cluster, kept in one file of its data directory that only its owner reads, replaced whole.
+//! Stores a node's cluster identity in one owner-only file, which is replaced atomically.
 
 use std::fs;
 use std::io;
@@ -120,7 +120,7 @@ fn wrong(path: &Path, why: impl std::fmt::Display) -> io::Error {
 
 fn bytes(path: &Path, text: &str) -> io::Result<Vec<u8>> {
     let read = BASE64.decode(text);
-    read.map_err(|_| wrong(path, "a certificate in it is no base64"))
+    read.map_err(|_| wrong(path, "it contains a certificate that is not valid base64"))
 }
 
 fn all_bytes(path: &Path, texts: &[String]) -> io::Result<Vec<Vec<u8>>> {
@@ -258,7 +258,7 @@ fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
     let Version { version } = serde_json::from_slice(json).map_err(|e| wrong(path, e))?;
     if version > VERSION {
         let what = format!(
-            "{} says version {version}, but this version of Prism reads up to {VERSION}; use the version that wrote it",
+            "{} has format version {version}, but this version of Prism reads up to {VERSION}; use the version that wrote it",
             path.display()
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
@@ -276,7 +276,10 @@ fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
         .transpose()?;
     let vault = kept.vault.map(|v| vaulted(path, &v)).transpose()?;
     if authority.is_some() && vault.is_some() {
-        return Err(wrong(path, "it has an authority of its own and Vault's"));
+        return Err(wrong(
+            path,
+            "it configures both the built-in certificate authority and Vault",
+        ));
     }
     Ok(Membership {
         cluster: kept.cluster,
@@ -296,7 +299,7 @@ fn vaulted(path: &Path, kept: &KeptVault) -> io::Result<Vaulted> {
     let secret = secret.and_then(|bytes| bytes.try_into().ok());
     Ok(Vaulted {
         number: kept.number,
-        secret: secret.ok_or_else(|| wrong(path, "the secret of the servers is none"))?,
+        secret: secret.ok_or_else(|| wrong(path, "the servers' shared secret is invalid"))?,
     })
 }
 

@@ -1,4 +1,4 @@
-//! Files that hold secrets: for their owner only, and whole after a crash.
+//! Writes secret files atomically with owner-only permissions.
 
 use std::fs;
 use std::io::{self, Write};

@@ -1,4 +1,5 @@
-//! What a server does about a change of the root, one step at a time: each is kept before it is used, and is found again after a crash.
+//! Root CA rotation on a server. Each step is persisted before it takes effect, so rotation resumes after a
+//! crash.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,9 +16,7 @@ use crate::cluster_listener::{ClusterListener, unix_now};
 use crate::{Authority, MemberError, Membership, alpn};
 
 /// What a server says that has missed a whole change of the root.
-const LEFT_BEHIND: &str = "the root of the cluster was changed while this server was away, or after its directory was copied: no other member \
-                           trusts it any more. On another server: prismctl peer rm NAME; then let this one join with an empty directory. \
-                           If it is the only one: prismctl backup, and restore that into a new cluster";
+const LEFT_BEHIND: &str = "no other node trusts this server: the root CA was rotated while it was offline or after its directory was copied. Run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, run `prismctl backup` and restore into a new cluster";
 
 /// How often it is looked at while the root is being changed.
 pub(crate) const PACE: Duration = Duration::from_millis(500);
@@ -168,7 +167,7 @@ impl ClusterListener {
         if self.is_vaulted()
             && let Err(why) = self.step_by_vault(&rotation, dir).await
         {
-            tracing::warn!(%why, "the change of the root does not go on; it is tried again");
+            tracing::warn!(%why, "root CA rotation step failed; will retry");
         }
         // A few steps at most, then it is looked at again.
         for _ in 0..4 {
@@ -184,9 +183,9 @@ impl ClusterListener {
                 Todo::Forget => self.changed(dir, |me| me.forget(&rotation, unix_now())),
             };
             match done {
-                Ok(()) => tracing::info!(step = ?next, "the change of the root goes on"),
+                Ok(()) => tracing::info!(step = ?next, "root CA rotation step completed"),
                 Err(why) => {
-                    tracing::warn!(%why, step = ?next, "the change of the root does not go on; it is tried again");
+                    tracing::warn!(%why, step = ?next, "root CA rotation step failed; will retry");
                     return true;
                 }
             }
@@ -261,7 +260,7 @@ impl ClusterListener {
         }
         let none = || {
             let why = format!(
-                "no server that answers has the key of root {pin}; start the others, or begin again with prismctl ca rotate --again"
+                "no reachable server has the key for root CA {pin}; start the other servers, or restart the rotation with prismctl ca rotate --again"
             );
             MemberError::Refused(Rejection::retryable(Reason::Lost, why))
         };
@@ -321,7 +320,7 @@ impl ClusterListener {
                 && let Seat::There(leader) = self.links.seats.now()
                 && let Err(why) = self.introduce(&leader, None).await
             {
-                tracing::debug!(%why, "the leader does not hear that this server has a certificate of the new root");
+                tracing::debug!(%why, "cannot notify the leader that this server has a certificate from the new root CA");
             }
             return;
         };
@@ -337,7 +336,7 @@ impl ClusterListener {
             match control.propose(command, None).await {
                 Ok(_) => self.watch().seen.retain(|id| !members.contains(id)),
                 Err(why) => {
-                    return tracing::warn!(%why, "who has a certificate of the new root is not noted; it is tried again");
+                    return tracing::warn!(%why, "cannot record which nodes have certificates from the new root CA; will retry");
                 }
             }
         }
@@ -350,7 +349,7 @@ impl ClusterListener {
         if control.read(due).await {
             let ended = control.propose(Command::EndRotation { force: false }, None);
             if let Err(why) = ended.await {
-                tracing::warn!(%why, "the change of the root is not ended; it is tried again");
+                tracing::warn!(%why, "cannot finish the root CA rotation; will retry");
             }
         }
     }
@@ -380,7 +379,7 @@ impl ClusterListener {
         if recalled > 0 {
             tracing::info!(
                 recalled,
-                "connections are to come again with certificates of the new root"
+                "closing connections so that nodes reconnect with certificates from the new root CA"
             );
         }
     }
@@ -397,7 +396,7 @@ impl ClusterListener {
             }
         }
         if let Err(why) = self.client_trust.set_roots(&roots) {
-            tracing::error!(%why, "whom the API trusts stays as it was");
+            tracing::error!(%why, "cannot update the API's trusted root CAs; keeping the previous ones");
         }
     }
 
@@ -449,7 +448,7 @@ impl ClusterListener {
             ));
         }
         if behind {
-            let why = "the root of the cluster is being changed, and this server does not have the new one yet; nothing was changed: try again";
+            let why = "the root CA is being rotated, and this server does not have the new one yet; nothing was changed; try again";
             return Err(Rejection::retryable(Reason::Lost, why));
         }
         Ok(())
@@ -471,7 +470,7 @@ impl Authority {
         now: i64,
     ) -> Result<(), MemberError> {
         let missing = || {
-            let why = "the key of a root is not here";
+            let why = "this server is missing a root CA key";
             MemberError::Refused(Rejection::retryable(Reason::Lost, why))
         };
         let life = prism_identity::Lifetime::year(now);

@@ -1,4 +1,4 @@
-//! How a server shows itself over TLS: for each purpose of a connection a certificate, and who may come for it.
+//! Server TLS configurations: the certificate and allowed client roles for each cluster protocol.
 
 use std::sync::{Arc, PoisonError};
 
@@ -65,7 +65,7 @@ pub(crate) fn faces(
     let refused = || {
         let connections = Arc::clone(connections);
         Arc::new(move |why: &NotTrusted| {
-            tracing::warn!(%why, "a connection is refused");
+            tracing::warn!(%why, "refused an untrusted connection");
             connections.refuse(why.kind());
         })
     };

@@ -1,4 +1,4 @@
-//! Keeps a server as the cluster has it: whom it keeps out, its own certificate in time, and a change of the root.
+//! Background maintenance on a server: denylist updates, certificate renewal and root CA rotation.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -96,7 +96,7 @@ impl ClusterListener {
                 && failed.is_none_or(|at| at.elapsed() > AGAIN)
                 && let Err(why) = self.renew_own(&dir)
             {
-                tracing::error!(%why, "this server's certificate is not renewed; it is tried again");
+                tracing::error!(%why, "cannot renew this server's certificate; will retry");
                 failed = Some(Instant::now());
             }
         }
@@ -117,7 +117,7 @@ impl ClusterListener {
             None => match prism_control::admission(&*self.links.store).await {
                 Ok(state) => all(&state),
                 Err(why) => {
-                    tracing::debug!(%why, "whom the cluster keeps out is not read");
+                    tracing::debug!(%why, "cannot read the cluster's denylist");
                     return false;
                 }
             },
@@ -136,7 +136,7 @@ impl ClusterListener {
         let mut me = self.me();
         me.renew_own(unix_now())?;
         if let Err(why) = me.save(dir) {
-            tracing::warn!(%why, "the new certificate is used all the same; each start makes another");
+            tracing::warn!(%why, "cannot save the new certificate; using it until the next start, which issues another");
         }
         self.show(&me)
     }

@@ -1,6 +1,5 @@
-//! A cluster whose certificates Vault signs: each server asks it, for itself and for those who come to it while it leads, and looks at
-//! what it is given before anybody else is. No key of an authority is here; what servers seal for each other is sealed with a secret of
-//! their own.
+//! Requests node certificates from Vault and validates them before use. Servers hold no CA key in this mode,
+//! so they encrypt shared data with a separate secret.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,11 +54,10 @@ pub(crate) struct Beneath {
 pub(crate) fn other_issuer(by_vault: bool) -> Rejection {
     let why = match by_vault {
         true => {
-            "Vault signs for this cluster, and a server that joins it has to ask the same: start it with --issuer=vault, and the mount \
-             and the role of the other servers; the token is not used up"
+            "this cluster gets its certificates from Vault; start this server with --issuer=vault and the same mount and role as the other servers; the token was not consumed"
         }
         false => {
-            "this cluster has an authority of its own: start this server without --issuer=vault; the token is not used up"
+            "this cluster uses the built-in certificate authority; start this server without --issuer=vault; the token was not consumed"
         }
     };
     Rejection::new(Reason::Conflict, why)
@@ -77,32 +75,33 @@ fn issuer(why: String) -> Rejection {
 }
 
 pub(crate) fn not_signed(why: &VaultError) -> Rejection {
-    issuer(format!("no certificate: {why}; nothing was changed"))
+    issuer(format!(
+        "no certificate was issued: {why}; nothing was changed"
+    ))
 }
 
 /// What is wrong with what Vault gave.
 pub(crate) fn not_as_asked(vault: &Vault, why: &NotAsAsked) -> Rejection {
     let next = match why {
         NotAsAsked::NotTrusted(NotTrusted::Stranger) => {
-            "it signs with an issuer that this cluster does not trust: let it sign with the one before, or let the cluster trust this \
-             one too: prismctl ca rotate"
+            "Vault signs with an issuer that this cluster does not trust; switch Vault back to the previous issuer, or trust the new one with: prismctl ca rotate"
                 .to_owned()
         }
         NotAsAsked::NotTrusted(NotTrusted::NotYet | NotTrusted::Expired) => {
-            "its clock and this server's are to be right".to_owned()
+            "check the clocks of Vault and this server".to_owned()
         }
         _ => {
             let (mount, role) = (vault.mount(), vault.role());
-            format!("see what the role says: vault read {mount}/roles/{role}")
+            format!("check the role: vault read {mount}/roles/{role}")
         }
     };
     issuer(format!(
-        "no certificate: what Vault has signed is not what was asked for, and is given to nobody: {why}; {next}; nothing was changed"
+        "no certificate was issued: Vault's certificate does not match the request and was discarded: {why}; {next}; nothing was changed"
     ))
 }
 
 fn no_vault() -> Rejection {
-    issuer("no certificate: this server is not told where Vault is; start it with --issuer=vault and its neighbours; nothing was changed".to_owned())
+    issuer("no certificate was issued: Vault is not configured on this server; start it with --issuer=vault and the --vault-* flags; nothing was changed".to_owned())
 }
 
 /// Has Vault sign for a member. Without roots what has signed is taken for the root, if it is an authority.
@@ -255,7 +254,7 @@ impl ClusterListener {
     pub fn issuer(&self) -> Option<String> {
         let known = self.vault.get().map(|vault| vault.place());
         self.is_vaulted()
-            .then(|| known.unwrap_or_else(|| "Vault, which this server is not told of".to_owned()))
+            .then(|| known.unwrap_or_else(|| "Vault (not configured on this server)".to_owned()))
     }
 
     pub(crate) fn vault(&self) -> Result<&Vault, Rejection> {
@@ -302,7 +301,7 @@ impl ClusterListener {
         would.await?;
         let given = self.sign_by_vault(request, role, join.node).await;
         given.map_err(|why| Rejection {
-            message: format!("{}; the token is not used up", why.message),
+            message: format!("{}; the token was not consumed", why.message),
             ..why
         })
     }
@@ -346,7 +345,7 @@ impl ClusterListener {
             let renewed = self.renew_own_by_vault(&dir).await;
             failed = renewed.is_err() || unix_now() >= renew_at(self.me().life, jitter);
             if let Err(why) = renewed {
-                tracing::error!(%why, "this server's certificate is not renewed; it is tried again");
+                tracing::error!(%why, "cannot renew this server's certificate; will retry");
             }
         }
     }
@@ -364,7 +363,7 @@ impl ClusterListener {
             .get(1)
             .is_some_and(|root| me.roots.contains(root))
         {
-            let why = "no certificate: the root was changed meanwhile; nothing was changed";
+            let why = "no certificate was issued: the root CA was rotated during the request; nothing was changed";
             return Err(issuer(why.to_owned()).into());
         }
         me.take_signed(issued);

@@ -1,5 +1,5 @@
-//! The change of the root where Vault signs. Prism cannot have two roots sign for one key there: first everybody trusts both, then Vault
-//! signs with the new one, and when everybody has shown a certificate of that the old one goes.
+//! Root CA rotation with Vault, where Prism cannot cross-sign. Nodes first trust both roots, then Vault
+//! switches to the new one. The old root is dropped once every node has presented a new certificate.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -122,9 +122,7 @@ impl ClusterListener {
             Err(Rejection::new(
                 Reason::WrongState,
                 format!(
-                    "Vault has no other root for this cluster: neither issuer `next` nor `default` of {mount} is a new one; nothing was \
-                     changed: make one with `vault write {mount}/root/rotate/internal common_name=prism issuer_name=next ttl=87600h`, then \
-                     prismctl ca rotate again"
+                    "Vault has no new root CA for this cluster in issuer `next` or `default` of {mount}; nothing was changed; create one with `vault write {mount}/root/rotate/internal common_name=prism issuer_name=next ttl=87600h`, then rerun prismctl ca rotate"
                 ),
             ))
         })
@@ -146,8 +144,7 @@ impl ClusterListener {
         Err(Rejection::new(
             Reason::WrongState,
             format!(
-                "this server's certificate is of the old root still; nothing was changed: let Vault sign with the new one (`vault write \
-                 {mount}/root/replace default=next`), and wait until the members have renewed, which takes half a day"
+                "this server's certificate is still from the old root CA; nothing was changed; switch Vault to the new one (`vault write {mount}/root/replace default=next`), then wait about 12 hours for the nodes to renew their certificates"
             ),
         ))
     }

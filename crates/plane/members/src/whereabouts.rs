@@ -1,4 +1,4 @@
-//! Where the servers are: what this one knows of that, tells others, and notes of what they say of themselves.
+//! Tracks server addresses, shares them with other nodes and records the details that servers report.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -118,9 +118,7 @@ impl ClusterListener {
         match dialled.map(|dialled| dialled.map(|dialled| dialled.peer.holder.id)) {
             Ok(Ok(other)) if other != id => Err(Rejection::new(
                 prism_types::Reason::Conflict,
-                format!(
-                    "server {other} answers at {address}, so server {id} is not there: see its --advertise"
-                ),
+                format!("{address} belongs to server {other}; check --advertise on server {id}"),
             )),
             _ => Ok(()),
         }
@@ -261,11 +259,11 @@ impl ClusterListener {
                 && let Some(address) = &asked.address
                 && let Err(why) = self.is_free_for(id, address).await
             {
-                tracing::error!(%why, "a server keeps the address that it had");
+                tracing::error!(%why, "rejected a server's new address; keeping the previous one");
                 asked.address = None;
             }
             if let Err(why) = introduced(control, id, asked).await {
-                tracing::warn!(server = %id, %why, "what a server says of itself was not noted");
+                tracing::warn!(server = %id, %why, "cannot record the details reported by a server");
                 again = why.retryable || why.outcome == Outcome::Unknown;
             }
         }

@@ -1,6 +1,5 @@
-//! Servers that found a cluster together, in memory and from seeds: all orders of asking, answering, keeping and telling, with crashes,
-//! partitions, lost disks and survivors of an older cluster. However it goes, there is one cluster at most, and nobody who could hear of
-//! one founds another.
+//! Seeded bootstrap simulation with reordering, crashes, partitions, lost disks and survivors of an older
+//! cluster. At most one cluster may form, and a server that can discover one must not create another.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

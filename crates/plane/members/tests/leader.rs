@@ -1,4 +1,5 @@
-//! A leader and its sessions: one that was held up judges nobody for it, and a session begins however much its worker has.
+//! Tests that a stalled leader does not mark workers as lost, and that sessions open however many runs a
+//! worker has.
 
 use crate::kit;
 

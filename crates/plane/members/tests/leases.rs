@@ -1,4 +1,4 @@
-//! A leader that does not know whether it still leads gives nobody more time for what may run once only.
+//! Tests that a leader that cannot confirm its leadership does not extend leases for at-most-once work.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! A machine that was away for longer than its certificate is good: that opens nothing but a renewal, for as long as it is a member.
+//! Tests that an expired certificate allows only renewal, and only while the node is still a member.
 
 use crate::kit;
 

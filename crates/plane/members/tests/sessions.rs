@@ -1,4 +1,4 @@
-//! Members come, are what they joined as, and go when they are kept out.
+//! Tests that nodes connect with the identity they joined with and are disconnected when revoked.
 
 use crate::kit;
 

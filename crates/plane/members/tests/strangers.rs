@@ -1,4 +1,4 @@
-//! Whoever is not to come in does not, for the reason that is told, and the listener goes on.
+//! Tests that unauthorized peers are rejected with the right reason while the listener keeps serving.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! A cluster whose certificates Vault signs: what Vault gives is looked at before anybody has it, and nothing is used up for nothing.
+//! Tests that certificates from Vault are validated before use and that failed joins do not consume tokens.
 
 use crate::kit;
 
@@ -97,9 +97,9 @@ fn hostile() -> Vec<(Manner, &'static str)> {
     let uri = |role: &str, n: u128| format!("spiffe://{}/{role}/{}", cluster(), node(n));
     let other = format!("spiffe://{}/worker/{}", ClusterId(Id::new(1, 8)), node(7));
     let named = |all: &[String]| Manner::Named(all.to_vec());
-    let name = "and nobody else";
+    let name = "must name only";
     vec![
-        (Manner::WrongKey, "another key"),
+        (Manner::WrongKey, "public key does not match"),
         (named(&[uri("worker", 8)]), name),
         (named(&[uri("server", 7)]), name),
         (named(&[other]), name),
@@ -108,11 +108,11 @@ fn hostile() -> Vec<(Manner, &'static str)> {
         (named(&[]), name),
         (Manner::NamedBeside("w7.example.org".to_owned()), name),
         (Manner::Authority, "authority"),
-        (Manner::Longer(3600), "asked for"),
-        (Manner::Longer(365 * 24 * 3600), "asked for"),
+        (Manner::Longer(3600), "were requested"),
+        (Manner::Longer(365 * 24 * 3600), "were requested"),
         (Manner::Over, "expired"),
-        (Manner::NotYet, "not good yet"),
-        (Manner::NoClient, "no member would take it"),
+        (Manner::NotYet, "not yet valid"),
+        (Manner::NoClient, "other nodes would reject it"),
         (Manner::WrongChain, "prismctl ca rotate"),
         (Manner::WrongSigner, "prismctl ca rotate"),
         (Manner::Giant(1 << 20), "more than"),
@@ -148,7 +148,7 @@ async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_
         );
         assert!(
             why.message
-                .ends_with("nothing was changed; the token is not used up"),
+                .ends_with("nothing was changed; the token was not consumed"),
             "{why}"
         );
         assert!(!why.message.contains(TOKEN), "{why}");
@@ -196,7 +196,7 @@ async fn founding_takes_what_vault_signs_with_for_the_root_and_nothing_that_is_n
             Manner::Slow(_) => continue,
             // There is no other root yet.
             Manner::WrongChain => continue,
-            Manner::WrongSigner => "no root of this cluster",
+            Manner::WrongSigner => "does not chain to a root CA",
             _ => says,
         };
         stand_in.behave(manner.clone());
@@ -247,7 +247,7 @@ async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
     };
     for (who, says) in [(plain, "--issuer=vault"), (etcd, "--store=etcd")] {
         let why = s.try_join(&token, &who).await.unwrap_err().to_string();
-        assert!(why.contains(says) && why.contains("not used up"), "{why}");
+        assert!(why.contains(says) && why.contains("not consumed"), "{why}");
     }
     stand_in.behave(Manner::NoClient);
     assert!(s.try_join(&token, &server(2)).await.is_err());

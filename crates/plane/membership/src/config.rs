@@ -1,4 +1,4 @@
-//! What gossip is started with, and the address that others are told.
+//! Gossip configuration and selection of the advertised address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -72,13 +72,13 @@ impl Advertised {
             Some(address) if address.port() != 0 => {
                 return Self {
                     address,
-                    why: "it was given".to_owned(),
+                    why: "configured explicitly".to_owned(),
                 };
             }
             Some(address) => {
                 return chosen(
                     address.ip(),
-                    "it was given; the port is the bound one".to_owned(),
+                    "configured explicitly, with the listening port".to_owned(),
                 );
             }
             None => {}
@@ -92,7 +92,7 @@ impl Advertised {
         let usable = |peer: &&SocketAddr| bound.is_ipv6() || peer.is_ipv4();
         for peer in join.iter().filter(usable) {
             if let Some(ip) = route(*peer) {
-                return chosen(ip, format!("the route towards {peer} begins there"));
+                return chosen(ip, format!("source address of the route to {peer}"));
             }
         }
         // Addresses for documentation (RFC 5737, RFC 3849): no packet is sent to them, only the route is looked up.
@@ -102,7 +102,7 @@ impl Advertised {
         ];
         for far in world.iter().filter(usable) {
             if let Some(ip) = route(*far) {
-                let why = "no peer was named, and the route to other networks begins there";
+                let why = "no peer was listed, so the source address of the default route is used";
                 return chosen(ip, why.to_owned());
             }
         }
@@ -111,7 +111,7 @@ impl Advertised {
         } else {
             IpAddr::V6(Ipv6Addr::LOCALHOST)
         };
-        let why = "this machine has no route to anywhere: only processes on it can reach this node";
+        let why = "this machine has no network route, so only local processes can reach this node";
         chosen(loopback, why.to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! What goes wrong with gossip.
+//! Gossip errors.
 
 use std::net::SocketAddr;
 
@@ -9,20 +9,20 @@ use crate::protocol::{NodeAnswer, PeerError, ProfileError, RingError};
 pub enum GossipError {
     /// The times do not fit each other.
     #[error(
-        "gossip's times do not fit each other: a probe may take half a period, a suspect has at least a period; nothing was started"
+        "invalid gossip timing: the probe timeout must be at most half a period, and the suspicion timeout at least one period; nothing was started"
     )]
     Timing,
     /// What the node says about itself cannot be carried.
-    #[error("gossip cannot carry this: {0}; nothing was changed")]
+    #[error("invalid gossip metadata: {0}; nothing was changed")]
     Profile(#[from] ProfileError),
     /// The address that others should send to is none.
     #[error(
-        "gossip cannot advertise this: {0}; nothing was started. Give --advertise an address of this machine"
+        "invalid gossip address: {0}; nothing was started; set --advertise to an address of this machine"
     )]
     Advertise(#[from] PeerError),
     /// The socket could not be had.
     #[error(
-        "gossip cannot listen on {address}: {why}; nothing was started. Free the address or give another one to --bind"
+        "gossip cannot listen on {address}: {why}; nothing was started; free the address or choose another with --serf"
     )]
     Bind {
         /// Where.
@@ -32,19 +32,19 @@ pub enum GossipError {
     },
     /// The system gives no random numbers.
     #[error(
-        "the system gives no random numbers, and nothing can be sealed without; nothing was started"
+        "cannot encrypt gossip: the system random number generator failed; nothing was started"
     )]
     Random,
     /// Gossip has ended here.
     #[error(
-        "gossip has stopped on this node: nothing was changed here; what others did is not known"
+        "gossip has stopped on this node: nothing was changed here, and the outcome on other nodes is unknown"
     )]
     Stopped,
     /// Too many things are asked for at once.
     #[error("gossip is busy with other requests: nothing was changed; try again in a moment")]
     Busy,
     /// This node's ring does not allow it.
-    #[error("{0}; no ring was changed")]
+    #[error("{0}; no keyring was changed")]
     Ring(#[from] RingError),
     /// Not all alive members are ready for it.
     #[error("{}", not_ready(.0))]
@@ -53,7 +53,7 @@ pub enum GossipError {
 
 fn not_ready(answers: &[NodeAnswer]) -> String {
     use crate::protocol::Outcome;
-    let mut text = String::from("not every node that is alive is ready:");
+    let mut text = String::from("some live nodes are not ready:");
     for answer in answers {
         let who = match &answer.name {
             Some(name) => name.to_string(),
@@ -65,6 +65,6 @@ fn not_ready(answers: &[NodeAnswer]) -> String {
             Outcome::Done | Outcome::Keys(_) | Outcome::Away => {}
         }
     }
-    text.push_str(" no ring was changed; try again when they answer");
+    text.push_str(" no keyring was changed; try again when they respond");
     text
 }

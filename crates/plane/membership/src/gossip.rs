@@ -1,4 +1,4 @@
-//! The handle.
+//! The public handle to the gossip task.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -77,7 +77,7 @@ impl Gossip {
         let mut engine = Engine::new(setup, Duration::ZERO)?;
         engine.join(Duration::ZERO, &config.join);
         let (address, why) = (advertised.address, &advertised.why);
-        tracing::info!(%bound, advertised = %address, "gossip listens; others are told to send to {address}: {why}");
+        tracing::info!(%bound, advertised = %address, "gossip started, advertising {address}: {why}");
         let (commands, receiver) = mpsc::channel(QUEUE);
         let (members_out, members) = watch::channel(Arc::new(engine.members()));
         let (ring_out, ring) = watch::channel(config.ring);

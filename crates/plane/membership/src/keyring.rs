@@ -1,4 +1,4 @@
-//! Keys, replaced while gossip goes on: install the new one everywhere, use it everywhere, remove the old one everywhere.
+//! Online gossip key rotation: install the new key everywhere, make it primary, then remove the old key.
 
 use std::time::Duration;
 

@@ -1,9 +1,6 @@
-//! Gossip among a cluster's servers: who is there, who seems to be down, what they say about themselves. Every datagram is sealed with a
-//! key that can be replaced while it goes on. What is known here is a hint: the Raft configuration says who is a server, leases say who
-//! works, and nothing here decides anything.
-//!
-//! [`protocol`] is pure: bytes and time in, bytes and events out. [`Gossip`] gives it a socket and a clock. [`mdns`] finds servers on a
-//! local network, and does nothing unless it is called. The design is ADR 0011.
+//! Encrypted gossip between servers, for failure detection and metadata (ADR 0011). Gossip is only a hint:
+//! Raft decides server membership, and leases decide who runs work. [`protocol`] is pure, [`Gossip`] adds a
+//! socket and a clock, and [`mdns`] provides optional discovery.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! Finding servers on a local network by multicast DNS (RFC 6762, RFC 6763). Off unless it is called. What is found is an address to try,
-//! told by whoever is on the network: it is believed only when what answers there has the cluster's key.
+//! Optional server discovery by multicast DNS (RFC 6762, RFC 6763). Anyone on the network can announce an
+//! address, so a discovered server must still authenticate.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ const GOODBYE: Duration = Duration::from_secs(2);
 
 /// Why multicast DNS does not work here. Nothing else is affected.
 #[derive(Debug, thiserror::Error)]
-#[error("multicast DNS does not work here: {0}; name the servers to join instead")]
+#[error("multicast DNS is unavailable: {0}; list the servers in --join instead")]
 pub struct MdnsError(String);
 
 /// Keeps a node announced until it is dropped.

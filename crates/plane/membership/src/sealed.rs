@@ -1,5 +1,4 @@
-//! A ring of keys, sealed to be kept where others read too: in the cluster's replicated state and its backups. Only who has the secret
-//! that it is sealed with reads it; what is bound to it says for which cluster it is.
+//! Encrypts the keyring for storage in replicated state and backups, bound to the cluster ID.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use prism_types::Id;
@@ -19,7 +18,7 @@ pub struct SealError(&'static str);
 fn cipher(secret: &[u8; KEY]) -> Result<LessSafeKey, SealError> {
     let key = UnboundKey::new(&AES_256_GCM, secret);
     Ok(LessSafeKey::new(key.map_err(|_| {
-        SealError("cannot be sealed with such a secret")
+        SealError("cannot be encrypted with this secret")
     })?))
 }
 
@@ -36,7 +35,7 @@ fn bound(cluster: Id) -> Aad<[u8; 17]> {
 pub fn seal_ring(ring: &KeyRing, cluster: Id, secret: &[u8; 32]) -> Result<Vec<u8>, SealError> {
     let mut nonce = [0; NONCE_LEN];
     getrandom::fill(&mut nonce)
-        .map_err(|_| SealError("are not sealed: the system gives no random numbers"))?;
+        .map_err(|_| SealError("cannot be encrypted: the system random number generator failed"))?;
     let mut body: Vec<u8> = Vec::new();
     for key in ring.keys() {
         body.extend_from_slice(key.expose_bytes());
@@ -47,7 +46,7 @@ pub fn seal_ring(ring: &KeyRing, cluster: Id, secret: &[u8; 32]) -> Result<Vec<u
             bound(cluster),
             &mut body,
         )
-        .map_err(|_| SealError("are not sealed"))?;
+        .map_err(|_| SealError("cannot be encrypted"))?;
     Ok([&[VERSION], &nonce[..], &body, tag.as_ref()].concat())
 }
 
@@ -56,9 +55,9 @@ pub fn seal_ring(ring: &KeyRing, cluster: Id, secret: &[u8; 32]) -> Result<Vec<u
 /// # Errors
 /// When it was sealed with another secret or for another cluster, was changed, or is of a form that is not known here.
 pub fn open_ring(sealed: &[u8], cluster: Id, secret: &[u8; 32]) -> Result<KeyRing, SealError> {
-    let damaged = SealError("were sealed with another secret, or were changed");
+    let damaged = SealError("were encrypted with another secret or have been altered");
     let Some((&VERSION, rest)) = sealed.split_first() else {
-        return Err(SealError("are of a form that is not known here"));
+        return Err(SealError("have an unknown format"));
     };
     let (nonce, body) = rest.split_first_chunk::<NONCE_LEN>().ok_or(damaged)?;
     let mut body = body.to_vec();
@@ -73,7 +72,7 @@ pub fn open_ring(sealed: &[u8], cluster: Id, secret: &[u8; 32]) -> Result<KeyRin
     let keys: Vec<GossipKey> = keys.iter().map(|k| GossipKey::from_bytes(*k)).collect();
     match keys.split_first() {
         Some((primary, others)) if rest.is_empty() => KeyRing::with(primary.clone(), others)
-            .map_err(|_| SealError("are more than a ring has, or are there twice")),
+            .map_err(|_| SealError("exceed the keyring's capacity or contain duplicates")),
         _ => Err(damaged),
     }
 }

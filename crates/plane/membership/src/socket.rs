@@ -1,4 +1,4 @@
-//! The one UDP socket.
+//! Binds the gossip UDP socket.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

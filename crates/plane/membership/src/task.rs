@@ -1,4 +1,4 @@
-//! The one task: the socket, the time, and what is asked of it.
+//! The background task that drives gossip from the socket, timers and requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -130,7 +130,7 @@ impl Task {
                 }
                 Err(why) => {
                     self.own.unsent += 1;
-                    tracing::debug!(%to, %why, "a gossip datagram was not sent; it is repeated by the protocol");
+                    tracing::debug!(%to, %why, "cannot send a gossip datagram; the protocol will retry");
                 }
             }
         }
@@ -167,7 +167,7 @@ impl Task {
             Event::SameId(address) => tracing::error!(
                 id = %self.engine.me().id,
                 %address,
-                "another process says that it is this node: stop one of them; a copied data directory must not be started"
+                "another process claims to be this node; stop one of them, and do not start nodes from a copied data directory"
             ),
         }
     }

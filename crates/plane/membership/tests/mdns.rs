@@ -1,4 +1,4 @@
-//! Multicast DNS, inside a network namespace that the test makes itself: nothing is sent to the network of this machine.
+//! Tests multicast DNS in a private network namespace, so no traffic reaches the host's network.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

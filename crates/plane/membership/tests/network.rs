@@ -1,4 +1,4 @@
-//! Many engines on a network in memory that loses, reorders, repeats, cuts and stops: who is there is found out, and nobody is slandered.
+//! Tests that membership converges on an unreliable simulated network without declaring live nodes dead.
 
 use crate::kit;
 

@@ -1,4 +1,4 @@
-//! Real sockets on loopback: members meet on IPv4, IPv6 and both, leave, die and come back, replace their keys, and are left alone.
+//! Tests joining, leaving, failure, restart and key rotation over real IPv4 and IPv6 loopback sockets.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -223,7 +223,7 @@ async fn a_key_is_replaced_under_traffic_and_not_while_one_is_away() {
     timeout(PATIENCE, kept.changed()).await.unwrap().unwrap();
     assert_eq!(kept.borrow_and_update().ids(), [old.id(), new.id()]);
     let primary = keys.remove(old.id(), SOON).await.unwrap_err().to_string();
-    assert!(primary.contains("seals with that key"), "{primary}");
+    assert!(primary.contains("primary key"), "{primary}");
     all_done(&keys.use_key(new.id(), SOON).await.unwrap());
     all_done(&keys.remove(old.id(), SOON).await.unwrap());
     for node in [&one, &*two, &three] {

@@ -1,5 +1,5 @@
-//! Where the others reach this server: as it is told, or the address that it listens on, or, when that is every address, the one from
-//! which it would reach them.
+//! Chooses a server's advertised address: `--advertise`, else the listen address, else (for a wildcard) the
+//! source address of the route to its peers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -31,13 +31,13 @@ pub(crate) fn choose(
         let ip = address.parse::<SocketAddr>().map(|a| a.ip());
         if ip.is_ok_and(|ip| ip.is_unspecified()) {
             return Err(format!(
-                "--advertise: {told} is every address, and nobody can be reached there; say one of this machine's"
+                "--advertise: {told} is a wildcard address that other nodes cannot connect to; use a specific address of this machine"
             ));
         }
-        return Ok((address, "as --advertise says".to_owned()));
+        return Ok((address, "set by --advertise".to_owned()));
     }
     if !listens.ip().is_unspecified() {
-        return Ok((listens.to_string(), "it listens there".to_owned()));
+        return Ok((listens.to_string(), "it is the listen address".to_owned()));
     }
     if let Some((ip, why)) = of_machine(listens, peers, before) {
         return Ok((SocketAddr::new(ip, listens.port()).to_string(), why));
@@ -46,7 +46,7 @@ pub(crate) fn choose(
     let (ip, why) = match before.filter(|ip| !ip.is_loopback()) {
         Some(ip) => (
             ip,
-            "this machine has no address yet, and had that one before",
+            "this machine has no address yet, so the previous one is used",
         ),
         None if listens.is_ipv4() => (
             Ipv4Addr::LOCALHOST.into(),
@@ -81,7 +81,7 @@ fn of_machine(
         .filter(fits)
         .filter_map(|to| Some((route(*to)?, *to)));
     if let Some((ip, to)) = routes.min_by_key(|(ip, to)| (ip.is_loopback(), *ip == to.ip())) {
-        return Some((ip, format!("from there it reaches {to}")));
+        return Some((ip, format!("source address of the route to {to}")));
     }
     // A network that was added since, such as a VPN, may have the way out by now.
     let still_has = |ip: &IpAddr| {
@@ -92,11 +92,11 @@ fn of_machine(
     if let Some(ip) = before.filter(still_has) {
         return Some((
             ip,
-            "as at its last start; --advertise names another".to_owned(),
+            "used at the last start; override it with --advertise".to_owned(),
         ));
     }
     if let Some(ip) = out.iter().filter(fits).find_map(|to| route(*to)) {
-        return Some((ip, "its way out of this machine begins there".to_owned()));
+        return Some((ip, "source address of the default route".to_owned()));
     }
     // A network without a router.
     let of_guests = |name: &str| {
@@ -109,7 +109,7 @@ fn of_machine(
         .filter(|it| !it.is_loopback() && !it.is_link_local() && !of_guests(&it.name))
         .filter(|it| listens.is_ipv6() || it.ip().is_ipv4())
         .min_by_key(|it| it.ip().is_ipv6())?;
-    Some((found.ip(), format!("it is that of {}", found.name)))
+    Some((found.ip(), format!("address of interface {}", found.name)))
 }
 
 /// The address that this machine has now, if it no longer has the one that was chosen.

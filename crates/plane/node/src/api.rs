@@ -1,5 +1,5 @@
-//! The API's way out of this machine: with a certificate of the cluster's own authority, or with files, which are read again when they
-//! change. And what the gateway asks of the authority.
+//! Sets up API TLS from the cluster CA or from files that reload on change, and gives the gateway access to
+//! the CA.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -71,7 +71,7 @@ impl Desk {
     fn listener(&self) -> Result<&Arc<ClusterListener>, Rejection> {
         self.listener.get().ok_or_else(|| {
             let why =
-                "this server has no authority: start it with --serf, or with an API off loopback";
+                "this server has no certificate authority; restart prismd with --serf or a non-loopback --api address";
             Rejection::new(Reason::Unsupported, why)
         })
     }
@@ -237,7 +237,7 @@ pub(crate) async fn serve(
         });
     }
     let listener = listener.ok_or_else(|| {
-        let why = "this server has no authority yet, for no server leads; start it again";
+        let why = "this server has no certificate authority yet because the cluster has no leader; restart prismd";
         NodeError::Refused(Rejection::retryable(Reason::NotLeader, why))
     })?;
     let names = names(config, api, opening.advertised.as_deref());
@@ -367,12 +367,12 @@ impl Shown {
             match self.files.load(self.trust.clone(), &shown) {
                 Ok((config, leaf, pin)) => {
                     *shown = leaf;
-                    tracing::info!(%pin, "the certificate of the API was changed, and is shown from now on");
+                    tracing::info!(%pin, "reloaded the API certificate");
                     *self.now.write().unwrap_or_else(PoisonError::into_inner) =
                         (config, stamps, pin);
                 }
                 Err(why) => {
-                    tracing::error!(%why, "the changed certificate of the API is not good; the one before is shown");
+                    tracing::error!(%why, "cannot use the new API certificate; still serving the previous one");
                     self.now.write().unwrap_or_else(PoisonError::into_inner).1 = stamps;
                 }
             }

@@ -1,5 +1,6 @@
-//! Which server is taken out of the cluster by rule: one that is long gone, by what gossip and consensus both say, and only while those
-//! that stay could lose one more and still decide. One at a time, and never by a leader that has not led for long.
+//! Decides when to remove a dead server. Gossip and Raft must both report it long offline, and the rest must
+//! still tolerate one more failure. Servers are removed one at a time, and never by a recently elected
+//! leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,18 +62,19 @@ fn text(time: Duration) -> String {
 /// Why a server that is gone stays; `None`: it goes.
 fn kept(sight: &Sight, one: &Seen) -> Option<String> {
     let Some(limit) = sight.limit else {
-        return Some("no server is taken out by rule (--remove-gone-after=never)".to_owned());
+        return Some("automatic removal is disabled (--remove-gone-after=never)".to_owned());
     };
     let Some(gone) = one.gone else {
-        return Some("gossip does not say that it is gone".to_owned());
+        return Some("gossip does not report it as offline".to_owned());
     };
     if one.has_files {
         return Some(
-            "it has the files of a stopped sandbox, which prismctl peer rm gives up".to_owned(),
+            "it holds the files of a stopped sandbox, which prismctl peer rm would abandon"
+                .to_owned(),
         );
     }
     if !sight.settled {
-        return Some("the servers of the cluster are being changed".to_owned());
+        return Some("a server membership change is in progress".to_owned());
     }
     let stay = |s: &&Seen| s.voter && s.id != one.id;
     let there = |s: &&Seen| s.me || (s.alive && s.silent < THERE);
@@ -82,24 +84,24 @@ fn kept(sight: &Sight, one: &Seen) -> Option<String> {
     let needed = voters / 2 + 2;
     if one.voter && up < needed {
         return Some(format!(
-            "without it {up} of {voters} servers would be there, and {needed} have to be, so that one more may be lost; let another join first"
+            "removing it would leave {up} of {voters} servers online, and {needed} are needed to tolerate another failure; let another server join first"
         ));
     }
     // One that does not vote counts for nothing, but its end is decided as everything is.
     if up < voters / 2 + 1 {
-        return Some(format!("only {up} of {voters} servers are there"));
+        return Some(format!("only {up} of {voters} servers are online"));
     }
     let both = gone.min(one.silent);
     if both < limit {
         let (both, limit) = (text(both), text(limit));
         return Some(format!(
-            "it is gone for {both}, and is taken out after {limit}"
+            "it has been offline for {both} and will be removed after {limit}"
         ));
     }
     if sight.leads < limit {
         let (leads, limit) = (text(sight.leads), text(limit));
         return Some(format!(
-            "the leader leads for {leads} only, and takes nobody out before {limit}"
+            "the leader was elected only {leads} ago and removes no servers in its first {limit}"
         ));
     }
     None
@@ -113,7 +115,7 @@ pub(crate) fn judge(sight: &Sight) -> Verdict {
         match kept(sight, one) {
             None if verdict.retire.is_none() => verdict.retire = Some(one.id),
             None => {
-                let why = "another is taken out first".to_owned();
+                let why = "another server will be removed first".to_owned();
                 verdict.stays.insert(one.id, why);
             }
             Some(why) => {
@@ -191,9 +193,9 @@ mod tests {
             ),
             (|s| s.servers[3].gone = Some(DAY / 2), "12 h"),
             (|s| s.servers[3].silent = DAY / 2, "12 h"),
-            (|s| s.leads = Duration::from_secs(30), "leads for 30 s"),
+            (|s| s.leads = Duration::from_secs(30), "30 s"),
             (|s| s.servers[3].has_files = true, "stopped sandbox"),
-            (|s| s.settled = false, "being changed"),
+            (|s| s.settled = false, "membership change"),
             (|s| s.limit = None, "never"),
             (|s| s.servers[2].silent = THERE, "2 of 3"),
             (|s| s.servers[2].alive = false, "2 of 3"),

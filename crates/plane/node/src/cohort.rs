@@ -1,5 +1,5 @@
-//! Founds a cluster together with other servers, or joins the one that another founds: the loop around [`prism_members::cohort`], and
-//! what of it is kept in the data directory.
+//! Runs `--bootstrap-expect`: creates or joins a cluster with the other initial servers, persisting progress
+//! in the data directory.
 
 use std::fs;
 use std::io;
@@ -167,7 +167,7 @@ async fn drive(
                 }
                 Err(why @ NodeError::Directory(..)) => return Err(why),
                 Err(why) => say(format!(
-                    "there is cluster {}, and this server does not get in: {why}",
+                    "cluster {} exists, but this server cannot join it: {why}",
                     belongs.cluster
                 )),
             },

@@ -1,4 +1,4 @@
-//! What a node is told at its start.
+//! A node's startup configuration.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

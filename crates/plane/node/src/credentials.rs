@@ -1,4 +1,4 @@
-//! What those who use a server from its own machine need. It changes while the server runs, with a new root or certificate.
+//! Credentials for clients on the server's own machine, updated when the root CA or certificate changes.
 
 use std::time::Duration;
 

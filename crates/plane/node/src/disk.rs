@@ -1,4 +1,5 @@
-//! Room on a server's disk: a last part is kept for the results of what was accepted, and a leader that is down to it hands over.
+//! Monitors a server's free disk space. A reserve is kept for the results of accepted work; a leader that
+//! reaches it transfers leadership.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -44,7 +45,7 @@ fn room(data: &Path, store: &Keeper, node: &str) -> DiskRoom {
     let (total, free) = (bytes.total, bytes.free);
     if files.total > 0 && files.free < (files.total / 20).min(FILES_KEPT) {
         return DiskRoom::Low(format!(
-            "the data disk of {node} takes only {} more files (inodes), which are kept for work that was accepted",
+            "the data disk of {node} has only {} free inodes, which are reserved for accepted work",
             files.free
         ));
     }
@@ -53,7 +54,7 @@ fn room(data: &Path, store: &Keeper, node: &str) -> DiskRoom {
     }
     let (free, total) = (free >> 20, total >> 20);
     DiskRoom::Low(format!(
-        "the data disk of {node} has {free} of {total} MiB left, which is kept for work that was accepted"
+        "the data disk of {node} has {free} of {total} MiB left, which is reserved for accepted work"
     ))
 }
 
@@ -87,7 +88,7 @@ pub(crate) async fn hand_over_when_full(
         if let Some(next) = quorum::successor(&servers::replicas(store), store.number(), has_room) {
             tracing::warn!(
                 to = next,
-                "the data disk of this server is nearly full: it hands the lead over"
+                "this server's data disk is nearly full; transferring leadership"
             );
             store.hand_over_to(next).await;
         }

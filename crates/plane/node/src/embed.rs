@@ -1,4 +1,4 @@
-//! A whole node within another program: what `prismctl run` starts when there is no server.
+//! An in-process node, used by `prismctl run` when there is no server.
 
 use std::path::PathBuf;
 

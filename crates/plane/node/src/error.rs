@@ -1,9 +1,10 @@
-//! Why a node does not start, for people and as a code with a page.
+//! Node startup errors, with their codes and suggested next steps.
 
 use std::io;
 use std::net::SocketAddr;
 
 use prism_control::ControlError;
+use prism_etcd::OpenError::{Config, Tls};
 use prism_members::MemberError;
 use prism_raft::OpenError;
 use prism_runtime::RuntimeError;
@@ -11,9 +12,9 @@ use prism_types::{Fault, Reason, Rejection};
 use prism_worker::WorkerError;
 
 /// What to do with a server that was taken out.
-pub const JOIN_ANEW: &str = "on a server of the cluster: prismctl server join-token --role server; then start this one with an empty directory and --token-file FILE";
+pub const JOIN_ANEW: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with an empty data directory and --token-file FILE";
 
-const AS_IT_SAYS: &str = "do as it says, and start it again";
+const AS_IT_SAYS: &str = "follow the instructions above, then restart prismd";
 
 /// Why a node does not start.
 #[derive(Debug)]
@@ -106,14 +107,13 @@ impl std::fmt::Display for NodeError {
             Self::Refused(e) => write!(f, "{e}"),
             Self::Serf(address, e) => write!(
                 f,
-                "cannot listen for members on {address}: {e}; nothing was started; choose another address with --serf"
+                "cannot listen for other nodes on {address}: {e}; nothing was started; choose another address with --serf"
             ),
             Self::Member(e) => write!(f, "{e}"),
             Self::Foreign(what) => write!(f, "{what}; nothing was started"),
             Self::OwnCluster(data) => write!(
                 f,
-                "{data} has a cluster of its own with work or tokens in it, as a server founds at its first start, and this server is to \
-                 join another; nothing was started; to give that one up: prismd end --data-dir={data} && mv {data} {data}.old"
+                "cannot join another cluster: {data} already holds a cluster with work or tokens, created when this server first started; nothing was started; to abandon that cluster, run: prismd end --data-dir={data} && mv {data} {data}.old"
             ),
             Self::InUse(data, pid) => write!(
                 f,
@@ -121,40 +121,40 @@ impl std::fmt::Display for NodeError {
                 pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
             ),
             Self::NoToken => f.write_str(
-                "this node is no member of a cluster yet, and has no token to join with; nothing was started",
+                "this node has not joined a cluster yet and has no token to join with; nothing was started",
             ),
-            Self::NoSerf(data) => write!(f, "{data} is of one of several servers, which needs --serf; nothing was started"),
-            Self::Renamed(was, now) => write!(f, "this server has joined as {was}, and is started as {now}; nothing was started"),
-            Self::NoLeader => f.write_str("no server leads the cluster now"),
-            Self::NoServer => f.write_str("no server of the cluster was named or found"),
-            Self::Unknown(server, e) => write!(f, "cannot find {server}: {e}"),
+            Self::NoSerf(data) => write!(f, "{data} belongs to a server in a multi-server cluster, which needs --serf; nothing was started"),
+            Self::Renamed(was, now) => write!(f, "this server joined as {was} but was started as {now}; nothing was started"),
+            Self::NoLeader => f.write_str("the cluster currently has no leader"),
+            Self::NoServer => f.write_str("no server to join was specified or discovered"),
+            Self::Unknown(server, e) => write!(f, "cannot resolve {server}: {e}"),
             Self::NoIdentity(data) => write!(
                 f,
-                "{data} is of one of several servers, and its identity.json is gone; nothing was started"
+                "{data} belongs to a server in a multi-server cluster, but its identity.json is missing; nothing was started"
             ),
             Self::StoreGone(data) => write!(
                 f,
-                "{data} is of a server of a cluster, and its store is gone; it may have promised others what it does not know any more, so it takes no part; nothing was started"
+                "{data} belongs to a cluster server, but its store is missing; resuming without its Raft votes and log could lose committed data; nothing was started"
             ),
             Self::Advertise(why) | Self::TakenOut(why) | Self::Newer(why) => f.write_str(why),
             Self::Etcd(e) => write!(f, "{e}"),
             Self::OtherStore(what) => write!(
                 f,
-                "{what}; nothing was started; a cluster is moved from one to the other by a backup and its restore"
+                "{what}; nothing was started; to change stores, back up the cluster and restore it into a new one"
             ),
             Self::ForeignState(what) => write!(f, "{what}; nothing was started"),
             Self::NoLead { prefix, why } => write!(
                 f,
-                "this server has to lead to begin, and does not get the lead beneath {prefix} in etcd ({why}); it begins nothing"
+                "this server must become the leader to start, but cannot acquire leadership under {prefix} in etcd ({why}); nothing was started"
             ),
             Self::TlsFiles(e) => write!(
                 f,
-                "the certificate of the API cannot be used: {e}; nothing was started"
+                "cannot use the API certificate: {e}; nothing was started"
             ),
             Self::Vault(e) => write!(f, "{e}; nothing was started"),
             Self::Strict(server, why) => write!(
                 f,
-                "{server} was named to join, and with --strict-join it has to be there: {why}; nothing was started"
+                "--strict-join requires {server} to be a reachable server of this cluster: {why}; nothing was started"
             ),
         }
     }
@@ -194,9 +194,7 @@ impl NodeError {
             Self::NoIdentity(_) | Self::StoreGone(_) => Fault::DataDamaged,
             Self::Advertise(_) => Fault::Usage,
             Self::Etcd(e) => match e {
-                prism_etcd::OpenError::Config { .. } | prism_etcd::OpenError::Tls { .. } => {
-                    Fault::Usage
-                }
+                Config { .. } | Tls { .. } => Fault::Usage,
                 prism_etcd::OpenError::Newer { .. } | prism_etcd::OpenError::Foreign { .. } => {
                     Fault::DataForeign
                 }
@@ -220,51 +218,50 @@ impl NodeError {
     pub fn next(&self) -> &'static str {
         match self {
             Self::Directory(..) | Self::Worker(WorkerError::Directory(..)) => {
-                "name a directory that this user may write: --data-dir DIR"
+                "choose a directory that this user can write to: --data-dir DIR"
             }
             Self::Newer(_) | Self::Store(OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
             }
             Self::Store(OpenError::Io { .. }) => {
-                "see that the disk is mounted, writable for this account and has room"
+                "check that the disk is mounted, is writable by this user and has free space"
             }
             Self::Store(OpenError::Locked { .. }) | Self::InUse(..) => {
-                "prismctl info, or another directory: --data-dir DIR"
+                "run prismctl info, or use another directory: --data-dir DIR"
             }
             Self::TakenOut(_) | Self::Control(ControlError::TakenOut(_)) => JOIN_ANEW,
             Self::Store(_) | Self::Control(_) | Self::Worker(WorkerError::Damaged(_)) => {
-                "restore the directory, or start empty: --data-dir DIR"
+                "restore the data directory, or start with an empty one: --data-dir DIR"
             }
             Self::Listen(_, e) => other_address(e),
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
-            Self::Refused(_) => "start it again",
+            Self::Refused(_) => "restart the node",
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
-                "take a free port: --serf 0.0.0.0:0"
+                "use a free port: --serf 0.0.0.0:0"
             }
-            Self::Serf(..) | Self::NoSerf(_) => "say where the others come to: --serf 0.0.0.0:4200",
-            Self::NoIdentity(_) => "restore identity.json from its copy",
+            Self::Serf(..) | Self::NoSerf(_) => "set the cluster address: --serf 0.0.0.0:4200",
+            Self::NoIdentity(_) => "restore identity.json from a copy",
             Self::StoreGone(_) => {
-                "on another server: prismctl peer rm NAME; then let this one join with an empty directory. If it is the only one: put the store back, or restore a backup into a new directory"
+                "run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, put the store back or restore a backup into a new directory"
             }
             Self::Etcd(prism_etcd::OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it"
             }
             Self::Etcd(prism_etcd::OpenError::Foreign { .. }) | Self::ForeignState(_) => {
-                "use the directory and the prefix of one cluster: --data-dir DIR --etcd-prefix /PREFIX/"
+                "use a data directory and prefix from the same cluster: --data-dir DIR --etcd-prefix /PREFIX/"
             }
+            Self::Etcd(Config { .. } | Tls { .. }) => "check the --etcd-* flags: prismd --help",
             Self::Etcd(_) | Self::NoLead { .. } => {
-                "see that etcd answers: etcdctl endpoint health; then start prismd again"
+                "check etcd with `etcdctl endpoint health`, then restart prismd"
             }
-            Self::OtherStore(_) => {
-                "start it with the store it had, or use another directory: --data-dir DIR"
-            }
-            Self::TlsFiles(_) => "see --tls-cert and --tls-key: PEM, and of one another",
-            Self::Vault(_) => "see --vault-address and its neighbours: prismd --help",
+            Self::OtherStore(_) => "use the original --store, or another directory: --data-dir DIR",
+            Self::TlsFiles(_) => "check that --tls-cert and --tls-key are matching PEM files",
+            Self::Vault(_) => "check the --vault-* flags: prismd --help",
             Self::Member(MemberError::Refused(why)) if why.reason == Reason::Issuer => {
-                "see Vault, its role and this server's token for it, then start prismd again"
+                "check Vault, the PKI role and this server's Vault token, then restart prismd"
             }
-            Self::Strict(..) => "start that server first, or this one without --strict-join",
-            Self::Advertise(_) => "say where the others reach this server: --advertise ADDRESS",
+            Self::Strict(..) => "start that server first, or omit --strict-join",
+            Self::Advertise(_) => "set an address that other nodes can reach: --advertise ADDRESS",
             Self::Member(MemberError::Kept(_)) | Self::Foreign(_) => {
                 "use another directory: --data-dir DIR"
             }
@@ -272,18 +269,16 @@ impl NodeError {
             | Self::NoServer
             | Self::NoLeader
             | Self::Unknown(..) => {
-                "see that a server is there, started with --serf: --join HOST:PORT"
+                "check that a server is running with --serf, and pass that address: --join HOST:PORT"
             }
             Self::Member(MemberError::OtherProtocol { .. }) => {
-                "give --join the address that its start names behind `members`"
+                "set --join to the address on the `members` line of the server's startup banner"
             }
-            Self::Renamed(..) => {
-                "leave --name out: the machine may have another name than its node"
-            }
+            Self::Renamed(..) => "omit --name; the node name need not match the host name",
             Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => AS_IT_SAYS,
             Self::OwnCluster(_) => AS_IT_SAYS,
             Self::Member(_) | Self::NoToken => {
-                "on a server: prismctl server join-token; then start this with --token-file FILE"
+                "on a server, run: prismctl server join-token; then start this node with --token-file FILE"
             }
         }
     }
@@ -293,8 +288,36 @@ impl NodeError {
 fn other_address(e: &io::Error) -> &'static str {
     match e.kind() {
         io::ErrorKind::AddrNotAvailable => {
-            "name an address that this machine has (ip address): --api, or `api` in the settings file"
+            "set --api, or `api` in the configuration file, to an address of this machine (see `ip address`)"
         }
-        _ => "take a free port: --api 127.0.0.1:0, or `api` in the settings file",
+        _ => "use a free port: --api 127.0.0.1:0, or `api` in the configuration file",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configuration_errors_advise_the_flag_to_change() {
+        let prefix = Config {
+            what: "prefix",
+            why: String::new(),
+        };
+        let tls = Tls {
+            path: "ca.pem".into(),
+            why: String::new(),
+        };
+        for (error, flag) in [
+            (NodeError::NoSerf("data".to_owned()), "--serf"),
+            (NodeError::NoToken, "--token-file"),
+            (NodeError::NoServer, "--join"),
+            (NodeError::Advertise(String::new()), "--advertise"),
+            (NodeError::Etcd(prefix), "--etcd-"),
+            (NodeError::Etcd(tls), "--etcd-"),
+        ] {
+            assert_eq!(error.code(), Fault::Usage.as_code(), "{error}");
+            assert!(error.next().contains(flag), "{}", error.next());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Has machines forgotten that are long gone, while this server leads.
+//! Removes long-offline workers while this server is the leader.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(crate) async fn long_gone(seats: Seats, after: Option<Duration>, stop: Cance
         if any.await
             && let Err(why) = control.propose(Command::ForgetGone { after }, None).await
         {
-            tracing::warn!(%why, "machines that are long gone are not forgotten yet");
+            tracing::warn!(%why, "cannot remove long-offline workers; will retry");
         }
     };
     while stop.run_until_cancelled(look()).await.is_some() {}

@@ -1,5 +1,5 @@
-//! Which version of Prism a data directory is of: one line in it, looked at before anything else is, and written once. A directory
-//! without it is of a version before there was one, and opens.
+//! The data directory's format version, checked before anything else is read. Directories that predate the
+//! version file are accepted.
 
 use std::fs;
 use std::io::{self, Write};
@@ -37,12 +37,15 @@ pub(crate) fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     });
     match number {
         Some(newer) if newer > VERSION => Err(NodeError::Newer(format!(
-            "{} says format {newer}, but this version of Prism reads up to {VERSION}; nothing was started or changed",
+            "{} specifies format {newer}, but this version of Prism reads up to {VERSION}; nothing was started or changed",
             path.display()
         ))),
         Some(known) => Ok(Some(known)),
         None => {
-            let why = format!("{} is damaged: it does not say a version", path.display());
+            let why = format!(
+                "{} is damaged: it contains no format version",
+                path.display()
+            );
             Err(failed(io::Error::new(io::ErrorKind::InvalidData, why)))
         }
     }
@@ -78,7 +81,7 @@ pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError>
     }
     if let Some(name) = of_somebody_else(data, more) {
         return Err(NodeError::Foreign(format!(
-            "{0} has a `{name}` that Prism did not make, and would replace or empty it; name a directory of its own, such as {0}/prism",
+            "{0} contains `{name}`, which Prism did not create and would overwrite; use a dedicated directory, such as {0}/prism",
             data.display()
         )));
     }
@@ -104,7 +107,7 @@ mod tests {
         fs::create_dir_all(data.join("worker/lost+found")).expect("made");
         fs::create_dir_all(data.join("images/cats")).expect("made");
         let why = check(data, &[]).expect_err("not ours").to_string();
-        assert!(why.contains("`images` that Prism did not make"), "{why}");
+        assert!(why.contains("contains `images`"), "{why}");
         assert_eq!(read(data).expect("it reads"), None);
         fs::rename(data.join("images"), data.join("photos")).expect("renamed");
         fs::write(data.join("token"), "mine").expect("written");
@@ -124,7 +127,7 @@ mod tests {
             fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
             let why = check(data, &[]).expect_err("newer").to_string();
             let said =
-                format!("format says format {newer}, but this version of Prism reads up to 1");
+                format!("format specifies format {newer}, but this version of Prism reads up to 1");
             assert!(why.contains(&said), "{why}");
         }
         for bad in [

@@ -1,5 +1,5 @@
-//! Gossip among the servers: started when the cluster's keys are known, told of new servers, and heard. What it says is a hint: events
-//! and `peer ls` show it, and together with what consensus says it takes out who is long gone.
+//! Runs gossip between servers once the cluster's keys are known. Gossip is a hint that feeds events, `peer
+//! ls` and, together with Raft, dead server removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -114,7 +114,7 @@ impl Rumours {
     }
 
     fn record(&self, revision: u64, ring: &KeyRing) -> Result<GossipRecord, Rejection> {
-        let no_secret = || Rejection::new(Reason::Internal, "this server has no root's key");
+        let no_secret = || Rejection::new(Reason::Internal, "this server has no root CA key");
         let secret = (self.setting.secrets)().into_iter().next();
         let sealed = seal_ring(ring, self.setting.cluster, &secret.ok_or_else(no_secret)?);
         let sealed = sealed.map_err(|why| Rejection::new(Reason::Internal, why.to_string()))?;
@@ -168,7 +168,7 @@ impl Rumours {
                 return Ok(());
             }
             let ids = ring.ids();
-            tracing::info!(keys = ?ids, "this server follows the gossip keys of the cluster");
+            tracing::info!(keys = ?ids, "applying the cluster's gossip keys");
             return gossip.set_ring(ring).await.map_err(|why| why.to_string());
         }
         self.start(ring).await
@@ -187,7 +187,7 @@ impl Rumours {
             if let Ok(addresses) = resolve(&server.address).await
                 && let Err(why) = gossip.join(&addresses).await
             {
-                tracing::warn!(%why, "a server is not looked for by gossip");
+                tracing::warn!(%why, "cannot contact a server through gossip");
             }
         }
     }
@@ -197,7 +197,7 @@ impl Rumours {
         if let Some(gossip) = self.running.write().await.take()
             && let Err(why) = gossip.leave(GOODBYE).await
         {
-            tracing::debug!(%why, "gossip ended before");
+            tracing::debug!(%why, "gossip had already stopped");
         }
     }
 }
@@ -261,7 +261,7 @@ impl prism_gateway::Gossip for Rumours {
 
     fn changed(&self, now: &GossipRecord, change: KeyChange) -> Result<GossipRecord, Rejection> {
         let ring = self.ring(now).ok_or_else(|| {
-            let why = "this server cannot read the gossip keys of the cluster; it makes new ones in a moment";
+            let why = "this server cannot read the cluster's gossip keys and will generate new ones shortly";
             Rejection::retryable(Reason::WrongState, why)
         });
         let mut ring = ring?;
@@ -274,7 +274,7 @@ impl prism_gateway::Gossip for Rumours {
                 let id = key.id();
                 let new = ring.install(key).map_err(refused)?;
                 if !new {
-                    let why = format!("key {id} is there already");
+                    let why = format!("key {id} is already installed");
                     return Err(Rejection::new(Reason::Conflict, why));
                 }
             }
@@ -366,7 +366,7 @@ pub(crate) async fn keep(
         if let Err(why) = &done
             && !quiet
         {
-            tracing::warn!(%why, "gossip among the servers does not run here yet; it is tried again");
+            tracing::warn!(%why, "gossip is not running on this server yet; will retry");
         }
         quiet = done.is_err();
         let wait = if quiet { AGAIN } else { LOOK };
@@ -412,7 +412,7 @@ async fn look(
         (Some((ring, false)), Some(control)) => {
             let revision = record.map_or(0, |r| r.revision) + 1;
             reseal(rumours, control, revision, &ring).await?;
-            tracing::info!("the gossip keys are sealed for the new root");
+            tracing::info!("re-encrypted the gossip keys for the new root CA");
             rumours.follow(ring).await?;
         }
         // The first leader makes them; and anew, when none of the secrets fits: what runs goes on with what it has.
@@ -456,10 +456,10 @@ async fn look(
     *rumours.stays() = verdict.stays;
     if let Some(id) = verdict.retire {
         let why = format!(
-            "it was gone for longer than {} s, and those that stay can decide without it",
+            "it was offline for more than {} s, and the remaining servers have a quorum",
             limit.unwrap_or_default().as_secs()
         );
-        tracing::warn!(server = %id, %why, "a server is taken out of the cluster by rule");
+        tracing::warn!(server = %id, %why, "automatically removing a server from the cluster");
         let retired = control
             .propose(Command::RetireServer { id, why }, None)
             .await;

@@ -1,4 +1,4 @@
-//! The files side of the process engine, as the worker's contract wants it.
+//! Implements the worker's file operations on top of the sandbox engine.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ impl EngineFiles {
 
 /// What only a helper of another version could answer.
 fn unexpected<T>(done: &Done) -> Result<T, RuntimeError> {
-    let why = format!("an unexpected answer about files: {done:?}");
+    let why = format!("unexpected response to a file operation: {done:?}");
     Err(RuntimeError::Unavailable(why))
 }
 
@@ -83,7 +83,7 @@ impl HostFiles for EngineFiles {
 
     fn fresh(&self, to: &Path) -> bool {
         let made = prism_sandbox::fresh(to);
-        made.inspect_err(|e| tracing::debug!(error = %e, "no scratch directory is made ahead"))
+        made.inspect_err(|e| tracing::debug!(error = %e, "cannot pre-create a scratch directory"))
             .is_ok()
     }
 
@@ -92,7 +92,7 @@ impl HostFiles for EngineFiles {
         match self.run(&FileOp::Recycle { scratch, to }) {
             Ok(done) => matches!(done, Done::Recycled(true)),
             Err(e) => {
-                tracing::debug!(error = %e, "a scratch directory is not used again");
+                tracing::debug!(error = %e, "cannot reuse a scratch directory");
                 false
             }
         }
@@ -137,7 +137,7 @@ impl HostFiles for EngineFiles {
         };
         let left = room.checked_sub(bytes).ok_or_else(|| {
             RuntimeError::Invalid(format!(
-                "the sandbox's disk has no room for it: {room} of {limit} bytes are free"
+                "not enough space on the sandbox's disk: {room} of {limit} bytes are free"
             ))
         })?;
         counts().insert(scratch, (Instant::now(), left));

@@ -1,4 +1,4 @@
-//! Who this node is: minted once, kept in its directory for life.
+//! The node's permanent identity, generated once and stored in its data directory.
 
 use std::fs;
 use std::io::{self, Write};

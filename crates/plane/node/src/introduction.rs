@@ -1,4 +1,4 @@
-//! What a server tells the leader of itself at its start: where it is, and of the administrator's token of those who use it.
+//! Registers a starting server's address and administrator token with the leader.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Introduction {
         while !self.told(&mut new).await? {
             if Instant::now() > end {
                 tracing::warn!(
-                    "no server leads yet; this one takes part, and answers when one does. If others have new addresses, name those with --join"
+                    "the cluster has no leader yet; this server will serve requests once one is elected. If other servers have new addresses, list them in --join"
                 );
                 return Ok(Some(tokio::spawn(async move {
                     stop.run_until_cancelled(self.later(new)).await;
@@ -79,7 +79,7 @@ impl Introduction {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => {
-                    return tracing::error!(%why, "the leader does not take this server's token; start it again for another");
+                    return tracing::error!(%why, "the leader rejected this server's administrator token; restart prismd to create another");
                 }
             }
             let _changed = tokio::time::timeout(LOOK * 5, self.seats.changed()).await;

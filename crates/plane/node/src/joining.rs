@@ -1,4 +1,4 @@
-//! How a new server or worker becomes a member.
+//! Joins a new server or worker to a cluster.
 
 use std::fs::{self, File};
 use std::io;

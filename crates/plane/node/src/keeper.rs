@@ -1,4 +1,4 @@
-//! What keeps the cluster's state: the servers themselves, or an etcd. Here is what a node needs of either beyond what a store is.
+//! The operations that a node needs from Raft or etcd beyond the store interface.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -83,11 +83,11 @@ pub(crate) fn fits(data: &Path, config: &NodeConfig) -> Result<(), NodeError> {
     let own = data.join("store");
     match (&config.etcd, kept(data)?) {
         (None, Some(kept)) => Err(NodeError::OtherStore(format!(
-            "{shown} is of a server that keeps its state in an etcd, beneath {}, and is started without --store=etcd",
+            "{shown} belongs to a server that stores its state in etcd under {}, but was started without --store=etcd",
             kept.prefix
         ))),
         (Some(_), _) if own.exists() => Err(NodeError::OtherStore(format!(
-            "{shown} is of a server that keeps its state itself, in {}, and is started with --store=etcd",
+            "{shown} belongs to a server that stores its state locally in {}, but was started with --store=etcd",
             own.display()
         ))),
         _ => Ok(()),

@@ -1,5 +1,5 @@
-//! Servers on the local network, found by multicast DNS when a node is told to join `mdns`, and announced when a server is told to. What
-//! is found is an address to try: it is believed only when the server there proves to be of the cluster that is meant.
+//! Implements `--join=mdns` and `--announce-mdns`. A discovered server is trusted only after it proves that
+//! it belongs to the intended cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,15 +28,13 @@ pub(crate) async fn search() -> Vec<SocketAddr> {
             }
             Ok(Ok(_)) => {}
             Ok(Err(why)) => {
-                tracing::warn!(%why, "servers on the local network are not found");
+                tracing::warn!(%why, "cannot discover servers on the local network");
                 return Vec::new();
             }
             Err(_) => return Vec::new(),
         }
     }
-    tracing::warn!(
-        "no server announces itself on the local network; start one with --announce-mdns"
-    );
+    tracing::warn!("no server found on the local network; start one with --announce-mdns");
     Vec::new()
 }
 
@@ -45,7 +43,7 @@ pub(crate) fn tell(cluster: Id, name: &Name, port: u16) -> Option<Announcement> 
     match announce(cluster, name, port) {
         Ok(announcement) => Some(announcement),
         Err(why) => {
-            tracing::warn!(%why, "this server is not announced on the local network");
+            tracing::warn!(%why, "cannot announce this server on the local network");
             None
         }
     }

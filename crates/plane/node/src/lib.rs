@@ -1,5 +1,5 @@
-//! Wires a node from its configuration: store, leader, worker, gateway. Decides nothing; used by `prismd`, and by
-//! `prismctl run` to embed a node in its own process.
+//! Assembles a node's store, leader, worker and gateway from its configuration. Used by `prismd` and
+//! `prismctl run`.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! Who a server is in its cluster, and its door to the others. The first server founds the cluster's authority when it first listens
-//! for members; others join with a token; each goes on as what it was.
+//! Sets up a server's cluster identity and listener. The first server creates the CA when it first listens;
+//! others join with a token. A restarted server keeps its identity.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -66,11 +66,10 @@ fn same_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), NodeE
     let data = data.display();
     match (me.vault.is_some(), by_vault) {
         (true, false) => Err(NodeError::Foreign(format!(
-            "{data} is of a server of a cluster for which Vault signs: start it with --issuer=vault and its neighbours"
+            "{data} belongs to a cluster that gets its certificates from Vault; start this server with --issuer=vault and the --vault-* flags"
         ))),
         (false, true) => Err(NodeError::Foreign(format!(
-            "{data} is of a server of a cluster with an authority of its own: start it without --issuer=vault; a cluster for which Vault \
-             signs is founded with that, and can be given the other's work by a backup and its restore"
+            "{data} belongs to a cluster that uses the built-in certificate authority; start this server without --issuer=vault; to switch to Vault, create a new cluster with that flag and restore a backup into it"
         ))),
         _ => Ok(()),
     }
@@ -81,7 +80,7 @@ pub(crate) fn kept(data: &Path) -> Result<Option<Membership>, NodeError> {
     let kept = Membership::load(data).map_err(NodeError::Member)?;
     match kept {
         Some(me) if me.role != Role::Server => Err(NodeError::Foreign(format!(
-            "{} is the directory of a {}, and this is to be a server",
+            "{} is the directory of a {}, but this node was started as a server",
             data.display(),
             me.role
         ))),
@@ -162,7 +161,7 @@ async fn begun(control: &Control) -> Result<ClusterId, NodeError> {
         }
     };
     let late = |_| {
-        let why = "the cluster has no id yet; start it again";
+        let why = "the cluster has no ID yet; restart prismd";
         NodeError::Refused(Rejection::retryable(Reason::Internal, why))
     };
     tokio::time::timeout(BEGIN, given).await.map_err(late)
@@ -218,7 +217,7 @@ impl Opening {
         let before = before.chosen.map(|at| at.ip());
         let (address, why) = advertise::choose(advertise.as_deref(), listens, &found, before)
             .map_err(NodeError::Advertise)?;
-        tracing::info!(%address, %why, "where members reach this server");
+        tracing::info!(%address, %why, "advertising this address to other nodes");
         strict::check(config, self.me.as_ref(), Some(&address)).await?;
         if let Some(joining) = config.join.as_ref().filter(|_| self.me.is_none()) {
             self.come(config, joining, &listener, &address).await?;
@@ -366,7 +365,7 @@ impl Opening {
         };
         match &self.me {
             Some(me) if me.node != own.id => Err(NodeError::Foreign(format!(
-                "{} is of {} {}, and this is server {}",
+                "{} belongs to {} {}, but this is server {}",
                 data.join("identity.json").display(),
                 me.role,
                 me.node,
@@ -389,13 +388,13 @@ impl Opening {
             match &self.vault {
                 Some(vault) => {
                     if let Err(why) = me.renew_by(vault).await {
-                        tracing::error!(%why, "this server's certificate is not renewed; it is tried again");
+                        tracing::error!(%why, "cannot renew this server's certificate; will retry");
                     }
                 }
                 None => drop(me.renew_own(unix_now()).map_err(NodeError::Member)?),
             }
             if let Err(why) = me.save(data) {
-                tracing::warn!(%why, "the new certificate is used all the same");
+                tracing::warn!(%why, "cannot save the new certificate; using it anyway");
             }
         }
         let Some(control) = seats
@@ -408,7 +407,7 @@ impl Opening {
         let me = match &mut self.me {
             Some(me) if me.cluster != cluster => {
                 return Err(NodeError::Foreign(format!(
-                    "{} says that this is a server of cluster {}, and its store is of cluster {cluster}",
+                    "{} identifies a server of cluster {}, but the store belongs to cluster {cluster}",
                     data.join("identity.json").display(),
                     me.cluster
                 )));
@@ -452,7 +451,7 @@ impl Opening {
         };
         let pin = me.root_pin().ok_or_else(|| {
             let why =
-                "this server does not have the root of its cluster; restore its identity.json";
+                "this server does not have its cluster's root certificate; restore its identity.json";
             NodeError::Refused(Rejection::new(Reason::Lost, why))
         })?;
         Ok(Some(Joining {

@@ -1,6 +1,4 @@
-//! A node: started in order, stopped in the reverse order.
-//!
-//! Tasks: the leader loop, the worker's session and the control plane's end of it, the gateway.
+//! Starts the leader loop, worker session and gateway in order, and stops them in reverse.
 
 use std::fs;
 use std::io::{self, Write};
@@ -58,8 +56,7 @@ impl Drop for Vital {
             // A closed stderr must not keep the process alive.
             let _said = writeln!(
                 io::stderr(),
-                "error: {} has panicked, which is a defect; the node ends, because it would do no more work; what was \
-                 acknowledged is on disk and what runs goes on\n  next: start it again\n  more: prismctl explain PRISM-I001",
+                "error: {} has panicked, which is a bug in Prism; the node is exiting; acknowledged changes are on disk and running work continues\n  next: restart the node\n  more: prismctl explain PRISM-I001",
                 self.0
             );
             std::process::exit(EXIT_PANIC)
@@ -264,7 +261,7 @@ fn gateway_config(
     let name = identity.name.to_string();
     let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
     gateway.token_hint =
-        "restart this server: it makes an administrator's token when it has none".to_owned();
+        "restart this server: it creates an administrator token if it has none".to_owned();
     gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
     gateway.joining = opening.joining()?;
     gateway.peers = Some(store.peers(&parts.seats));
@@ -473,7 +470,7 @@ impl Node {
                 let end = tokio::time::Instant::now() + STOP_WAIT;
                 for part in self.serving {
                     if tokio::time::timeout_at(end, part).await.is_err() {
-                        tracing::warn!("a part of the node does not stop; going on without it");
+                        tracing::warn!("a component did not stop in time; continuing shutdown");
                     }
                 }
             };

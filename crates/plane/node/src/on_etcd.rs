@@ -1,5 +1,5 @@
-//! A server whose cluster keeps its state in an etcd. Which cluster that is, and beneath which prefix, stands in the directory before
-//! anything is written to etcd: so this server never takes another's state for its own, nor an empty prefix for its cluster.
+//! Runs a server backed by etcd. The cluster ID and prefix are saved locally before any write to etcd, so the
+//! server never mistakes another cluster's state, or an empty prefix, for its own.
 
 use std::fs;
 use std::io::{self, Write};
@@ -107,7 +107,7 @@ fn own_state(
             ..
         } = kept;
         return foreign(format!(
-            "{data} is of a server of cluster {cluster}, whose state lies beneath {other} in etcd, and is started with the prefix {prefix}"
+            "{data} belongs to cluster {cluster}, whose etcd prefix is {other}, but this server was started with the prefix {prefix}"
         ));
     }
     let begun = kept.as_ref().map_or(joined.is_some(), |kept| kept.begun);
@@ -115,17 +115,17 @@ fn own_state(
     let cluster = match (expected, found) {
         (Some(expected), Some(found)) if expected != found => {
             return foreign(format!(
-                "beneath {prefix} in etcd lies the state of cluster {found}, and {data} is of a server of cluster {expected}"
+                "the etcd prefix {prefix} holds the state of cluster {found}, but {data} belongs to cluster {expected}"
             ));
         }
         (Some(expected), None) if begun => {
             return foreign(format!(
-                "{data} is of a server of cluster {expected}, and beneath {prefix} in etcd lies no state of a cluster: either this is not the etcd that keeps it, or etcd has lost it and is to be restored from its backup"
+                "{data} belongs to cluster {expected}, but the etcd prefix {prefix} holds no cluster state; check --etcd-endpoints, or restore etcd from a backup if it lost its data"
             ));
         }
         (None, Some(found)) => {
             return foreign(format!(
-                "beneath {prefix} in etcd lies the state of cluster {found}, and {data} is of none of its servers: it does not begin a cluster there; to let it join that one, use --join and --token-file"
+                "the etcd prefix {prefix} already holds the state of cluster {found}, and {data} does not belong to that cluster; to join it, use --join and --token-file"
             ));
         }
         (Some(expected), _) => expected,
@@ -193,7 +193,7 @@ impl OnEtcd {
         let own = own_state(data, before.clone(), &etcd.prefix, joined, found)?;
         if state.server(me.id).is_some_and(|server| server.gone) {
             return Err(NodeError::TakenOut(format!(
-                "{} is of server {}, which was taken out of cluster {}",
+                "{} belongs to server {}, which was removed from cluster {}",
                 data.display(),
                 me.name,
                 own.cluster
@@ -254,17 +254,17 @@ impl OnEtcd {
             self.store.resign().await;
             let there = cluster.map_or("no cluster".to_owned(), |c| format!("cluster {c}"));
             return Err(ControlError::Store(StoreError::Stopped(format!(
-                "beneath {} in etcd lies the state of {there}, and this is a server of cluster {}",
+                "the etcd prefix {} holds the state of {there}, but this server belongs to cluster {}",
                 self.own.prefix, self.own.cluster
             ))));
         }
         let gone = |s: &State| s.server(self.me.id).is_some_and(|server| server.gone);
         if control.read(gone).await {
-            tracing::error!("this server was taken out of the cluster; it does not lead any more");
+            tracing::error!("this server was removed from the cluster and can no longer lead");
             self.retire().await;
         }
         if *self.retired.borrow() {
-            let leader = "this server is not to lead any more".to_owned();
+            let leader = "this server can no longer be the leader".to_owned();
             return Err(ControlError::Store(StoreError::NotLeader { leader }));
         }
         self.note(None);
@@ -288,8 +288,8 @@ impl OnEtcd {
                     Err(why) => return Err(NodeError::Control(why)),
                 },
                 Turn::Other(_) | Turn::Nobody => match &*self.store.seat().borrow() {
-                    Some(seat) => format!("server {} has it", seat.name),
-                    None => "nobody has it".to_owned(),
+                    Some(seat) => format!("server {} is the leader", seat.name),
+                    None => "there is no leader".to_owned(),
                 },
             };
             if Instant::now() > end {
@@ -307,12 +307,12 @@ impl OnEtcd {
         let trouble = match why {
             Some(ControlError::Store(StoreError::Full { why, advice })) => {
                 Some(StoreTrouble::Full(format!(
-                    "etcd, which keeps the cluster's state, has no room left ({why}); nothing was changed: {advice}"
+                    "etcd, which stores the cluster state, is out of space ({why}); nothing was changed: {advice}"
                 )))
             }
             Some(ControlError::Store(StoreError::Unavailable { why, advice })) => {
                 Some(StoreTrouble::Away(format!(
-                    "etcd, which keeps the cluster's state, cannot be used now ({why}); nothing was changed: {advice}"
+                    "etcd, which stores the cluster state, is unavailable ({why}); nothing was changed: {advice}"
                 )))
             }
             // Whoever leads instead is told by its seat; until then what is known stays.
@@ -345,7 +345,7 @@ impl OnEtcd {
                         Ok(state) if self.follow(&state) => self.leave().await,
                         Ok(_) => {}
                         Err(why) => {
-                            tracing::debug!(%why, "the servers are not read from the store")
+                            tracing::debug!(%why, "cannot read the server list from the store")
                         }
                     }
                     return tokio::time::sleep(LOOK).await;
@@ -354,7 +354,7 @@ impl OnEtcd {
                 if let Some(listener) = way.listener()
                     && let Err(why) = listener.note_address(control).await
                 {
-                    tracing::warn!(%why, "where this server is was not noted yet");
+                    tracing::warn!(%why, "cannot record this server's address yet");
                 }
                 if control.read(|s| self.follow(s)).await {
                     self.leave().await;
@@ -374,7 +374,7 @@ impl OnEtcd {
         if *self.retired.borrow() {
             return;
         }
-        tracing::error!("this server was taken out of the cluster; it does not lead any more");
+        tracing::error!("this server was removed from the cluster and can no longer lead");
         let on = self.clone();
         let _done = tokio::spawn(async move { on.retire().await }).await;
     }
@@ -391,7 +391,7 @@ impl OnEtcd {
             |all: &Vec<ServerRecord>| !all.is_empty() && all.iter().all(|s| s.id != self.me.id);
         let _held_here = self.servers.subscribe().wait_for(is_out).await.map(drop);
         ControlError::TakenOut(format!(
-            "this server ({}) was taken out of cluster {}",
+            "this server ({}) was removed from cluster {}",
             self.me.name, self.own.cluster
         ))
     }
@@ -453,11 +453,11 @@ impl OnEtcd {
                 None if !health.reachable && !health.warnings.is_empty() => {
                     let why = health.warnings.join("; ");
                     StoreTrouble::Away(format!(
-                        "etcd, which keeps the cluster's state, cannot be used now: {why}; nothing was changed"
+                        "etcd, which stores the cluster state, is unavailable: {why}; nothing was changed"
                     ))
                 }
                 None => StoreTrouble::Away(
-                    "no server has the lead in the etcd that keeps the cluster's state: the lease of the last leader may not be over, or etcd does not answer; nothing was changed, try again"
+                    "the cluster has no leader: the previous leader's etcd lease has not expired, or etcd is not responding; nothing was changed; try again"
                         .to_owned(),
                 ),
             };
@@ -493,7 +493,7 @@ impl OnEtcd {
             .await
             .is_err()
         {
-            tracing::warn!("etcd does not answer; the lead ends with its lease");
+            tracing::warn!("etcd is not responding; leadership ends when the lease expires");
         }
     }
 }
@@ -557,16 +557,21 @@ mod tests {
         // One that has joined.
         assert_eq!(own(None, Some(1), Some(1)).unwrap(), going);
         for (kept, joined, found, says) in [
-            (None, None, Some(2), "of none of its servers"),
-            (None, Some(1), Some(2), "lies the state of cluster"),
-            (None, Some(1), None, "no state of a cluster"),
-            (before(1, false), None, Some(2), "lies the state of cluster"),
-            (before(1, true), None, None, "no state of a cluster"),
+            (None, None, Some(2), "--join"),
+            (None, Some(1), Some(2), "holds the state of cluster"),
+            (None, Some(1), None, "no cluster state"),
+            (
+                before(1, false),
+                None,
+                Some(2),
+                "holds the state of cluster",
+            ),
+            (before(1, true), None, None, "no cluster state"),
             (
                 before(1, true),
                 Some(1),
                 Some(2),
-                "lies the state of cluster",
+                "holds the state of cluster",
             ),
         ] {
             let why = own(kept, joined, found).unwrap_err();
@@ -574,7 +579,7 @@ mod tests {
             assert!(why.to_string().contains(says), "{why}");
         }
         let why = own_state(Path::new("/d"), before(1, true), "/q/", None, None).unwrap_err();
-        assert!(why.to_string().contains("beneath /p/"), "{why}");
+        assert!(why.to_string().contains("prefix is /p/"), "{why}");
     }
 
     #[test]

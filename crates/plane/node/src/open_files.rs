@@ -1,4 +1,4 @@
-//! Shares of this process's limit of open files. Connections get a part, so that the store and the results of tasks always find one.
+//! Limits connections to a share of the file descriptor limit, leaving enough for the store and task results.
 
 use rustix::process::{Resource, getrlimit};
 

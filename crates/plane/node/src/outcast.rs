@@ -1,5 +1,5 @@
-//! A server that its cluster goes on without: one that was taken out while it was away, or left behind by a recovery. Others of its
-//! kind may be enough to elect one of them; they must not, so whoever is told by a server that has proven to be of the cluster ends.
+//! Stops a server once an authenticated peer reports that it was removed, while offline or by a recovery.
+//! Otherwise several removed servers could form a quorum and elect their own leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,7 @@ const SILENT: Duration = Duration::from_secs(3);
 
 pub(crate) fn told(listener: &ClusterListener, address: &str) -> String {
     format!(
-        "this server (node {}) was taken out of cluster {}: the server at {address} goes on without it and keeps it out; what \
-         it holds of the cluster's state does not count any more",
+        "this server (node {}) was removed from cluster {} and is blocked by the server at {address}; its copy of the cluster state is obsolete",
         listener.node(),
         listener.cluster()
     )

@@ -1,4 +1,4 @@
-//! The administrator's token of those who use a server, kept beside its data: who waits or watches goes on when the server is back.
+//! Persists the server's administrator token so that waiting clients can continue after a restart.
 
 use std::fs;
 use std::path::Path;
@@ -56,6 +56,6 @@ pub(crate) async fn is_good_there(
 /// Keeps one. Without it the next start makes another.
 pub(crate) fn keep(data: &Path, text: &str) {
     if let Err(why) = prism_members::replace_private(&data.join(FILE), text.as_bytes()) {
-        tracing::warn!(%why, "the token of this server was not kept; commands that wait for it end with its next start");
+        tracing::warn!(%why, "cannot save this server's administrator token; waiting commands that use it will fail at the next restart");
     }
 }

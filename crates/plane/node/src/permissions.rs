@@ -1,4 +1,4 @@
-//! Keeps what a node stores from the machine's other accounts, in a data directory that was there already and is open to them.
+//! Protects a node's files from other users when an existing data directory is readable by them.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -21,7 +21,7 @@ pub(crate) fn close_own_folders(data: &Path) {
         if let Some(mode) = open_mode(&dir)
             && let Err(why) = fs::set_permissions(&dir, Permissions::from_mode(mode & !0o077))
         {
-            tracing::warn!(dir = %dir.display(), %why, "other accounts can read the jobs and files here: its mode cannot be changed to 700");
+            tracing::warn!(dir = %dir.display(), %why, "cannot change this directory's mode to 700, so other users can read its jobs and files");
         }
     }
 }

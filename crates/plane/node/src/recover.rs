@@ -1,5 +1,5 @@
-//! Lost quorum: on the directory of a stopped server, what is left of the cluster is shown, and that server is made its only one.
-//! Nothing else of a node runs meanwhile; the store's lock keeps a running server's directory from being touched.
+//! Recovers from quorum loss by making a stopped server its cluster's only server. The store lock prevents
+//! recovery of a running server's directory.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -95,14 +95,14 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<Survivor, NodeError>> {
         }
         let me = members::kept(data)?.ok_or_else(|| {
         refused(format!(
-            "{shown} is not the directory of one of several servers; there is nothing to recover"
+            "{shown} does not belong to a server in a multi-server cluster; there is nothing to recover"
         ))
     })?;
         let directory = |e| NodeError::Directory(shown.to_string(), e);
         let own = identity::kept(data).map_err(directory)?;
         let own = own.filter(|own| own.id == me.node).ok_or_else(|| {
             NodeError::Foreign(format!(
-                "{shown} does not say in node.json that it is of server {}",
+                "node.json in {shown} does not identify server {}",
                 me.node
             ))
         })?;
@@ -141,7 +141,7 @@ fn look(
     let cluster = me.cluster;
     if state.cluster() != Some(cluster.0) {
         return Err(refused(format!(
-            "{} holds nothing of cluster {cluster} yet: this server has joined and not learned; recover another",
+            "{} holds no state of cluster {cluster}: this server joined but never replicated it; recover another server",
             store.display()
         )));
     }
@@ -149,12 +149,12 @@ fn look(
     let all = remains.servers();
     let Some(own) = all.iter().find(|s| s.number == number) else {
         return Err(refused(format!(
-            "server {name} was taken out of cluster {cluster}; recover another"
+            "server {name} was removed from cluster {cluster}; recover another server"
         )));
     };
     if all.len() < 2 && state.servers().count() < 2 {
         return Err(refused(format!(
-            "server {name} is the only server of cluster {cluster} already; start it"
+            "server {name} is already the only server of cluster {cluster}; start it normally"
         )));
     }
     let named = |number| {

@@ -1,4 +1,5 @@
-//! What a member knows of the network from earlier starts, so that later ones need no flags. Losing it costs those flags, and nothing else.
+//! Saves cluster addresses so that later starts need no flags. If the file is lost, the flags must be given
+//! again.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -38,7 +39,7 @@ impl Remembered {
         if let Err(why) =
             bytes.and_then(|bytes| prism_members::replace_private(&data.join(FILE), &bytes))
         {
-            tracing::warn!(%why, "addresses are not kept for the next start, which then needs --serf or --join");
+            tracing::warn!(%why, "cannot save the cluster addresses; the next start will need --serf or --join");
         }
     }
 }

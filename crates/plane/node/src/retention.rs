@@ -1,4 +1,4 @@
-//! Has what is kept beyond the rule removed, while this server leads.
+//! Enforces the retention policy while this server is the leader.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub(crate) async fn keep_to(rule: Retention, seats: Seats, stop: CancellationTok
                 match janitor.look(&control).await {
                     Ok(has_removed) => is_freed |= has_removed,
                     Err(why) => {
-                        tracing::debug!(%why, "what is kept beyond the rule is not removed yet")
+                        tracing::debug!(%why, "cannot delete data past its retention limit; will retry")
                     }
                 }
             }

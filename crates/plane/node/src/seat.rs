@@ -1,4 +1,4 @@
-//! Leads while this server is the leader, and tells who is otherwise.
+//! Runs the control plane while this server is the leader, and otherwise publishes the leader's address.
 
 use prism_control::{Control, ControlError, Leader, Seat};
 use prism_store::StoreError;
@@ -51,7 +51,7 @@ pub(crate) async fn lead(
             // What it has decided on was replaced by a backup: it begins anew with that.
             Err(ControlError::Replaced) if !stop.is_cancelled() => {}
             Err(ControlError::Store(why)) if lost(&why) && !stop.is_cancelled() => {
-                tracing::warn!(%why, "this server leads no more");
+                tracing::warn!(%why, "this server is no longer the leader");
             }
             Err(why) => return Err(why),
         }
@@ -83,7 +83,10 @@ async fn turn(
                 };
                 let why = match opened {
                     Ok(taken) => {
-                        tracing::info!(term = keeper.store().status().fence.0, "this server leads");
+                        tracing::info!(
+                            term = keeper.store().status().fence.0,
+                            "this server is now the leader"
+                        );
                         return Ok(Some(taken));
                     }
                     Err(ControlError::Store(why)) if lost(&why) => ControlError::Store(why),
@@ -93,7 +96,7 @@ async fn turn(
                 if refusal != last_refusal {
                     tracing::info!(
                         why = refusal,
-                        "this server cannot lead yet, and keeps trying"
+                        "this server cannot become the leader yet; will retry"
                     );
                     last_refusal = refusal;
                 }

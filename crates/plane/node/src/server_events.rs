@@ -1,4 +1,5 @@
-//! Events of what gossip sees of the servers. Whoever was told that one is away is told when it is back, also by the next leader.
+//! Records server status changes from gossip as events. A server reported offline is also reported when it
+//! returns, even after a leader change.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +48,7 @@ impl ServerEvents {
             if seen == *told.get(&id).unwrap_or(&ServerSeen::Back) {
                 continue;
             }
-            tracing::warn!(server = %id, ?seen, "gossip: a server is seen otherwise");
+            tracing::warn!(server = %id, ?seen, "gossip: a server's status changed");
             match control
                 .propose(Command::NoteServer { id, seen }, None)
                 .await
@@ -55,7 +56,7 @@ impl ServerEvents {
                 Ok(_) => {
                     told.insert(id, seen);
                 }
-                Err(why) => tracing::warn!(%why, "what gossip says of a server was not kept"),
+                Err(why) => tracing::warn!(%why, "cannot record a server's gossip status"),
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Makes the configuration of the store what the members say, one step at a time, while this server leads: new servers learn first and
-//! vote when they have caught up, those that were removed go, and those that moved are found where they are.
+//! Reconciles the Raft configuration with the member list on the leader, one step at a time: adds learners,
+//! promotes them once caught up, removes servers and updates addresses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,8 +77,8 @@ async fn take(store: &RaftStore, control: &Control, me: u64) {
         Step::Remove(number) => store.remove(*number).await,
     };
     match done {
-        Ok(()) => tracing::info!(?step, "the servers of the cluster have changed"),
-        Err(why) => tracing::warn!(?step, %why, "the servers of the cluster are not changed yet"),
+        Ok(()) => tracing::info!(?step, "server membership changed"),
+        Err(why) => tracing::warn!(?step, %why, "cannot change server membership; will retry"),
     }
 }
 
@@ -90,7 +90,7 @@ fn note_unreached(store: &RaftStore, away: &mut BTreeMap<u64, Option<Instant>>) 
     for server in new {
         let since = away.entry(server.number).or_insert(Some(Instant::now()));
         if since.take_if(|since| since.elapsed() > STARTED).is_some() {
-            tracing::warn!(address = %server.address, "a new server is not reached, and does not vote: see that it runs, that no firewall is in the way, and that this is its address (--advertise)");
+            tracing::warn!(address = %server.address, "a new server is unreachable and cannot vote; check that it is running, that no firewall blocks it and that its address is correct (--advertise)");
         }
     }
 }
@@ -124,7 +124,7 @@ pub(crate) async fn tend(
                     if let Some(listener) = way.listener()
                         && let Err(why) = listener.note_address(control).await
                     {
-                        tracing::warn!(%why, "where this server is was not noted yet");
+                        tracing::warn!(%why, "cannot record this server's address yet");
                     }
                     take(&store, control, me).await;
                     note_unreached(&store, &mut away);

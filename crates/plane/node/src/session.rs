@@ -1,4 +1,4 @@
-//! A server runs work too: its worker has a session with whoever leads, within this process or over the network.
+//! Connects a server's own worker to the leader, in-process or over the network.
 
 use std::sync::Arc;
 use std::time::Duration;

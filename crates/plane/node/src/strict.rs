@@ -1,5 +1,5 @@
-//! Looks whether every server that a node was told of is there and of its cluster: before it starts when it is to be strict, and for the
-//! log otherwise.
+//! Checks that every server in `--join` is reachable and in this cluster. Failures prevent startup with
+//! `--strict-join` and are logged otherwise.
 
 use std::net::SocketAddr;
 
@@ -30,7 +30,7 @@ async fn wrong(server: &str, pins: &[Pin], own: &[SocketAddr]) -> Option<String>
         Ok(addresses) => addresses,
         Err(why) => return Some(why.to_string()),
     };
-    let mut last = "its name has no address".to_owned();
+    let mut last = "its host name resolves to no address".to_owned();
     for address in addresses {
         if own.contains(&address) {
             return None;
@@ -39,7 +39,7 @@ async fn wrong(server: &str, pins: &[Pin], own: &[SocketAddr]) -> Option<String>
             match probe(address, *pin).await {
                 Ok(()) => return None,
                 Err(MemberError::NotTrusted { .. }) => {
-                    last = "it is of another cluster".to_owned();
+                    last = "it belongs to another cluster".to_owned();
                 }
                 Err(why) => last = why.to_string(),
             }
@@ -81,7 +81,7 @@ pub(crate) async fn check(
         tokio::spawn(async move {
             while let Some(looked) = looking.join_next().await {
                 if let Ok((server, Some(why))) = looked {
-                    tracing::warn!(%server, %why, "a server that was named to join does not answer, or is of another cluster; going on without it");
+                    tracing::warn!(%server, %why, "a server in --join is unreachable or belongs to another cluster; continuing without it");
                 }
             }
         });

@@ -1,5 +1,5 @@
-//! A package starts a server that founds a cluster of its own, and the machine is told to join another later. If that cluster was never
-//! used, its state is put aside; nothing is deleted.
+//! Moves a never-used cluster's state aside so that its server can join another, as is needed after a package
+//! install bootstraps one. Nothing is deleted.
 
 use std::fs;
 use std::io;
@@ -42,7 +42,7 @@ pub(crate) async fn kept_unless_joining_another(
         return put_aside(&config.data_dir).await.map(|()| None);
     }
     tracing::warn!(
-        "the join token is of another cluster, or of an earlier root, and is not used: this server goes on with the cluster that it has; to join another, start it with an empty directory"
+        "ignoring the join token, which is for another cluster or an earlier root CA; this server stays in its current cluster; to join another, start with an empty data directory"
     );
     Ok(kept)
 }
@@ -74,7 +74,7 @@ pub(crate) async fn put_aside(data: &Path) -> Result<(), NodeError> {
     };
     moved().map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
     tracing::info!(
-        "this server's own cluster was never used; its state is in {} now",
+        "this server's own cluster was never used; moved its state to {}",
         aside.display()
     );
     Ok(())

@@ -1,4 +1,5 @@
-//! The way to other servers, for the store and for the API. It is given out before there is one: what needs it is made first.
+//! Dials other servers for the store and the API. Initialized late, because both are created before the
+//! cluster listener.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -81,7 +82,7 @@ impl Way {
     }
 
     fn there(&self) -> io::Result<Arc<ClusterListener>> {
-        let none = || io::Error::other("this server has no way to others yet");
+        let none = || io::Error::other("this server cannot connect to other servers yet");
         self.listener().ok_or_else(none)
     }
 
@@ -102,7 +103,7 @@ impl Way {
 /// That this server runs elsewhere already.
 pub(crate) fn runs_at(address: &str) -> NodeError {
     NodeError::Foreign(format!(
-        "this server runs at {address} already, from a copy of this data directory; if it is to move here, stop that one first"
+        "this server is already running at {address} from a copy of this data directory; to move it here, stop that process first"
     ))
 }
 
@@ -150,9 +151,11 @@ pub(crate) async fn introduce(
                 return Err(crate::outcast::told(listener, &address.to_string()));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
-                tracing::warn!(%why, "a server cannot be asked who leads; if the root was changed while this one was away: prismctl peer rm on another, and let it join with an empty directory")
+                tracing::warn!(%why, "cannot ask an untrusted server for the leader; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")
             }
-            Err(why) => tracing::debug!(%server, %why, "a server does not say who leads"),
+            Err(why) => {
+                tracing::debug!(%server, %why, "cannot get the leader's address from a server")
+            }
         }
     }
     Ok(None)

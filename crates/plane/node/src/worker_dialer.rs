@@ -1,5 +1,4 @@
-//! How a worker finds the leader of its cluster and keeps a certificate that it takes, however long it was away and whichever servers there
-//! are by now.
+//! Finds the leader and keeps a worker's certificate valid, including after long outages and server changes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -196,14 +195,12 @@ impl Dialer {
             full => full,
         };
         if let Err(why) = renewed {
-            tracing::warn!(%why, "the root of the cluster is being changed, and this node has no new certificate yet; it is tried again");
+            tracing::warn!(%why, "cannot get a new certificate for the root CA rotation; will retry");
             return Ok(dialled);
         }
         drop(dialled);
         self.keep(me)?;
-        tracing::info!(
-            "this node has a new certificate, for the root of the cluster is being changed"
-        );
+        tracing::info!("renewed this node's certificate for the root CA rotation");
         let again = dial_session(leader, me, self.trust.clone()).await;
         again.map_err(NodeError::Member)
     }

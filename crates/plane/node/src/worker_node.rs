@@ -1,5 +1,5 @@
-//! A node that runs work and nothing else: it joins with a token, then dials a server of its cluster, again and again, and opens no
-//! port. What it runs goes on while no server can be reached.
+//! A worker-only node. It joins with a token, reconnects to the servers as needed and opens no port. Its work
+//! continues while no server is reachable.
 
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -80,7 +80,7 @@ pub fn start_worker(
         if started_as(data) == Some(StartedAs::Server) {
             let data = data.display();
             return Err(NodeError::Foreign(format!(
-                "{data} is the directory of a server, and this is to be a worker"
+                "{data} is the directory of a server, but this node was started as a worker"
             )));
         }
         let runs_end = config.runs_end_with_node;
@@ -132,7 +132,7 @@ async fn member(
         && let Some(other) = name.take_if(|name| **name != before.name)
     {
         tracing::warn!(
-            "this node has joined as {}, and goes on under that name; to become {other}, or if this directory is a copy, it has to join anew with an empty one",
+            "this node joined as {} and keeps that name; to rename it to {other}, or if this data directory is a copy, rejoin with an empty directory",
             before.name
         );
     }
@@ -143,7 +143,7 @@ async fn member(
         }
         Some(me) => {
             return Err(NodeError::Foreign(format!(
-                "{} is of {} {}, and this is worker {}",
+                "{} belongs to {} {}, but this is worker {}",
                 data.join("identity.json").display(),
                 me.role,
                 me.node,
@@ -172,7 +172,7 @@ async fn known_root(
     if other.is_none() {
         if joining.token.is_some() {
             tracing::warn!(
-                "the join token is not used while this node is a member; its labels are changed with: prismctl node label {} KEY=VALUE",
+                "ignoring the join token because this node has already joined; to change its labels, run: prismctl node label {} KEY=VALUE",
                 own.name
             );
         }
@@ -187,7 +187,7 @@ async fn known_root(
         && are_two_clusters(&joining.servers, token.pin, &pins).await
     {
         return Err(NodeError::Foreign(format!(
-            "{} has sandboxes or snapshots of cluster {}, which is still there, and the join token is of another, which would remove them",
+            "{} has sandboxes or snapshots of cluster {}, which is still running; the join token is for another cluster, and joining would delete them",
             data.display(),
             me.cluster
         )));
@@ -196,7 +196,7 @@ async fn known_root(
         Ok(joined) => Ok(joined),
         Err(why) => {
             tracing::warn!(
-                "this node stays in cluster {}, and does not join that of the join token: {why}",
+                "this node stays in cluster {} because it cannot join the token's cluster: {why}",
                 me.cluster
             );
             Ok(me)
@@ -233,7 +233,7 @@ impl WorkerNode {
             self.stop.cancel();
             for task in self.tasks {
                 if tokio::time::timeout(STOP_WAIT, task).await.is_err() {
-                    tracing::warn!("a part of the node does not stop; going on without it");
+                    tracing::warn!("a component did not stop in time; continuing shutdown");
                 }
             }
             if self.runs_end {
@@ -310,7 +310,7 @@ async fn keep_session(
                 tracing::info!(server = %dialled.peer.holder.id, "connected");
                 let over = serve(dialled, &mut worker, service.clone(), &stop).await;
                 if let Some(why) = over {
-                    tracing::warn!(%why, "the session is over; what runs goes on");
+                    tracing::warn!(%why, "disconnected from the server; running work continues");
                 }
                 short = short % SHORT_MAX + 1;
                 if began.elapsed() > GOOD {
@@ -318,7 +318,7 @@ async fn keep_session(
                 }
                 if short == SHORT_MAX {
                     tracing::warn!(
-                        "sessions keep ending early; if another machine has a copy of this data directory, the two push each other out: stop one, and let it join with an empty directory"
+                        "sessions keep ending early; if another machine uses a copy of this data directory, the two disconnect each other: stop one and rejoin it with an empty directory"
                     );
                 }
             }
@@ -337,10 +337,10 @@ async fn keep_session(
             Some(Err(why)) => {
                 if std::mem::replace(&mut told, why.to_string()) != told {
                     note_session(&dialer.data, Some(&told));
-                    tracing::warn!(%why, "no session with a server; what runs goes on, and it is tried again");
+                    tracing::warn!(%why, "no session with a server; running work continues; will retry");
                     if told.contains(&prism_identity::NotTrusted::Stranger.to_string()) {
                         tracing::warn!(
-                            "if the root was changed while this node was away, start it with a new --token-file"
+                            "if the root CA was rotated while this node was offline, start it with a new --token-file"
                         );
                     }
                 }
@@ -368,10 +368,10 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
         .expect("asking the runtime does not panic")
     {
         Ok(ended) => {
-            tracing::warn!(%why, ended, "this node is out of its cluster, and ends what it runs")
+            tracing::warn!(%why, ended, "this node is no longer in its cluster and is stopping its work")
         }
         Err(error) => {
-            tracing::error!(%why, %error, "what runs here is not ended: stop prismd, then: prismd end")
+            tracing::error!(%why, %error, "cannot stop this node's work; stop prismd, then run: prismd end")
         }
     }
     let joined = dialer.rejoin().await;
@@ -379,7 +379,7 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
         Ok(()) => tracing::info!("this node has joined again"),
         Err(why) => tracing::warn!(
             %why,
-            "if it was forgotten, or its certificate is of a server that was denied: start it with a new --token-file (prismctl server join-token). If it was removed: with an empty directory too. If it was denied: prismctl ca allow"
+            "cannot rejoin. If this node was offline too long or its issuing server was denied, start it with a new --token-file (prismctl server join-token). If it was removed, also use an empty data directory. If it was denied, run: prismctl ca allow"
         ),
     }
     !matches!(joined, Err(NodeError::NoToken))
@@ -397,7 +397,7 @@ async fn keep_certificate(dialer: Arc<Dialer>, stop: CancellationToken) {
             return;
         }
         if let Err(why) = dialer.renew().await {
-            tracing::warn!(%why, "this node's certificate is not renewed; it is tried again");
+            tracing::warn!(%why, "cannot renew this node's certificate; will retry");
         }
         // One that lives for minutes only may be due again at once.
         let life = dialer.life().await;

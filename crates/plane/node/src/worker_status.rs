@@ -1,4 +1,5 @@
-//! What a worker's host can do, and whether it reaches its server, for `prismctl doctor`: a service may be allowed less than a shell, and a worker has no API to ask.
+//! Saves a worker's capabilities and connection status for `prismctl doctor`. A worker has no API, and a
+//! service may have fewer privileges than the user's shell.
 
 use std::fs::{self, File, TryLockError};
 use std::path::Path;
@@ -13,7 +14,7 @@ const NO_SESSION: &str = "no-session";
 pub(crate) fn write(data: &Path, all: &[Capability]) {
     let written = serde_json::to_vec(all).map(|bytes| fs::write(data.join(FILE), bytes));
     if !matches!(written, Ok(Ok(()))) {
-        tracing::warn!("prismctl doctor will not see what this worker lacks");
+        tracing::warn!("cannot save this worker's capabilities for prismctl doctor");
     }
 }
 

@@ -1,6 +1,5 @@
-//! Labels of a node do not drift: they are part of the state that the servers keep together, said by the node itself, and an older word
-//! never takes the place of a newer one. Three servers in one process, with pipes between them that can be cut, and a node whose labels
-//! change all the time.
+//! Tests that node labels converge and that older updates never replace newer ones, using three in-process
+//! servers with network partitions.
 
 use crate::net;
 

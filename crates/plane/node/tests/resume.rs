@@ -1,5 +1,5 @@
-//! Workers with many live runs that are cut off and come back: over a connection whose bytes are counted, to a leader of this version
-//! or as to one of the version before. The worker and the control plane are real, what runs is a script.
+//! Tests reconnection of workers with many active runs, measuring traffic with the current and previous
+//! protocol versions. The worker and control plane are real; the runtime is scripted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The answering side: calls that come in are carried out, some at once, each until it is done or given up.
+//! The RPC server: runs incoming calls concurrently until they finish or are cancelled.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,11 +50,11 @@ impl Answers {
     /// # Errors
     /// When it cannot be read, its number is taken, or there are too many.
     pub(crate) fn call(&self, number: u64, body: &[u8]) -> Result<(), WireError> {
-        let request: Request = postcard::from_bytes(body)
-            .map_err(|_| WireError::Protocol("a call that cannot be read"))?;
+        let request: Request =
+            postcard::from_bytes(body).map_err(|_| WireError::Protocol("malformed call"))?;
         let mut all = self.running.all();
         if all.contains_key(&number) {
-            return Err(WireError::Protocol("two calls of one number"));
+            return Err(WireError::Protocol("duplicate call number"));
         }
         let (lanes, running) = (self.lanes.clone(), Arc::clone(&self.running));
         if all.len() >= AT_ONCE {
@@ -98,7 +98,7 @@ async fn send(lanes: Lanes, number: u64, body: Vec<u8>) {
 
 fn encode<T: Serialize>(answer: &Result<T, Rejection>) -> Vec<u8> {
     postcard::to_stdvec(answer).unwrap_or_else(|e| {
-        let why = format!("the answer cannot be written: {e}");
+        let why = format!("cannot encode the response: {e}");
         let failed: Result<(), Rejection> = Err(Rejection::new(Reason::Internal, why));
         postcard::to_stdvec(&failed).unwrap_or_default()
     })

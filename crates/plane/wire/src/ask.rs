@@ -1,4 +1,4 @@
-//! The asking side: a node that is at the other end of a connection.
+//! The RPC client for a remote node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,12 +47,12 @@ impl RemoteNode {
         let name = self.name.as_deref();
         let name = name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"));
         let seconds = self.heard.silence().as_secs();
-        format!("{name} has said nothing for {seconds} s")
+        format!("{name} has not responded for {seconds} s")
     }
 
     fn not_asked(&self) -> Rejection {
         let why = format!(
-            "{}, so it was not asked and nothing was changed; try again when it is back, see prismctl node ls",
+            "{}, so the request was not sent and nothing was changed; retry when prismctl node ls shows it online",
             self.silent()
         );
         Rejection::retryable(Reason::Lost, why)
@@ -60,7 +60,7 @@ impl RemoteNode {
 
     fn not_awaited(&self) -> Rejection {
         let why = format!(
-            "{}, so its answer is not waited for; it may have done what was asked: look when it is back, see prismctl node ls",
+            "{}; the request may have been applied; check the result when prismctl node ls shows the node online",
             self.silent()
         );
         Rejection::unknown(Reason::Lost, why)
@@ -71,7 +71,7 @@ impl RemoteNode {
             return Err(too_old());
         }
         let body = postcard::to_stdvec(&request).map_err(|e| {
-            Rejection::new(Reason::Internal, format!("the call cannot be written: {e}"))
+            Rejection::new(Reason::Internal, format!("cannot encode the request: {e}"))
         })?;
         if self.heard.silence() >= QUIET {
             return Err(self.not_asked());
@@ -93,7 +93,7 @@ impl RemoteNode {
         postcard::from_bytes::<Result<T, Rejection>>(&answer).unwrap_or_else(|e| {
             Err(Rejection::unknown(
                 Reason::Internal,
-                format!("the node's answer cannot be read: {e}"),
+                format!("cannot decode the node's response: {e}"),
             ))
         })
     }

@@ -1,7 +1,5 @@
-//! Calls of the asking side: who waits for which answer, which of them are on the wire, and which were given up.
-//!
-//! A call that is given up before its first byte is written is never sent. Later ones are cancelled, and the cancel follows the call's
-//! last frame: the other end hears of a call before it hears that nobody waits for it.
+//! Tracks outgoing calls and their cancellation. A call cancelled before its first byte is written is never
+//! sent. Otherwise the cancellation follows the call's last frame, so the peer always sees the call first.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,7 +62,8 @@ impl Calls {
             return Err(gone());
         }
         if state.waiting.len() >= AT_ONCE {
-            let busy = format!("{AT_ONCE} calls to the node are under way; try again in a moment");
+            let busy =
+                format!("{AT_ONCE} calls to the node are in progress; try again in a moment");
             return Err(Rejection::retryable(Reason::Overloaded, busy));
         }
         let waiting = Waiting {
@@ -142,14 +141,14 @@ impl Drop for Asked {
 pub(crate) fn gone() -> Rejection {
     Rejection::retryable(
         Reason::Lost,
-        "the node is not connected; it dials again by itself; try again in a moment",
+        "the node is not connected and will reconnect automatically; try again in a moment",
     )
 }
 
 fn unknown() -> Rejection {
     Rejection::unknown(
         Reason::Lost,
-        "the connection to the node broke before its answer came; it may have done what was asked",
+        "the connection to the node was lost before it responded; the request may have been applied",
     )
 }
 

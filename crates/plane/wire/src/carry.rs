@@ -1,4 +1,4 @@
-//! Carrying a session: one end of a pair of queues on each side, and between them a stream.
+//! Connects a session's local message queues to a byte stream.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,4 @@
-//! Why a connection ends.
+//! Reasons why a session connection closes.
 
 use std::io;
 
@@ -15,14 +15,14 @@ pub enum WireError {
     #[error("the connection broke: {0}")]
     Broken(#[from] io::Error),
     /// Nothing came, not even a sign of life.
-    #[error("nothing was heard from the other end for {0} s")]
+    #[error("received nothing from the other end for {0} s")]
     Silent(u64),
     /// The other end is none of ours.
     #[error("the other end does not speak this protocol")]
     Stranger,
     /// No version is common to both ends.
     #[error(
-        "the other end speaks {}, and here {} is needed; bring the older one within one version of the other",
+        "the other end speaks {}, but this node needs {}; upgrade the older node to within one version of the newer",
         versions(*theirs_min, *theirs_max), versions(*ours_min, *ours_max)
     )]
     Version {
@@ -63,7 +63,7 @@ mod tests {
         };
         let said = why.to_string();
         assert!(
-            said.starts_with("the other end speaks v9, and here v7–v8 is needed"),
+            said.starts_with("the other end speaks v9, but this node needs v7–v8"),
             "{said}"
         );
     }

@@ -1,5 +1,5 @@
-//! Frames: a head of sixteen bytes and a body. A message is one frame or several of the same kind and number, the last of which says
-//! so.
+//! Framing: a 16-byte header and a body. A message is one or more frames with the same kind and number; a
+//! flag marks the last.
 
 use std::collections::HashMap;
 
@@ -71,19 +71,21 @@ impl Head {
     pub(crate) fn decode(bytes: [u8; HEAD]) -> Result<Self, WireError> {
         let [a, b, c, d, kind, last, 0, 0, number @ ..] = bytes else {
             return Err(WireError::Protocol(
-                "a frame's head has bytes where none are",
+                "reserved bytes in a frame header are not zero",
             ));
         };
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
         let kind = Kind::of(kind).ok_or(WireError::Protocol("a frame of an unknown kind"))?;
         if last > 1 {
-            return Err(WireError::Protocol("a frame's mark of the last is neither"));
+            return Err(WireError::Protocol("invalid final-frame flag"));
         }
         if length > BODY_MAX {
             return Err(WireError::Protocol("a frame is too long"));
         }
         if !kind.has_body() && (length != 0 || last != 1) {
-            return Err(WireError::Protocol("a sign has a body"));
+            return Err(WireError::Protocol(
+                "a control frame has a body or is fragmented",
+            ));
         }
         Ok(Self {
             kind,
@@ -142,19 +144,17 @@ impl Assembler {
         }
         if !head.last && body.is_empty() {
             // It would cost us and not the sender.
-            return Err(WireError::Protocol("a part of a message is empty"));
+            return Err(WireError::Protocol("empty message fragment"));
         }
         self.held += body.len();
         if self.held > self.limits.all {
-            return Err(WireError::Protocol("too much is under way at once"));
+            return Err(WireError::Protocol("too many bytes in incomplete messages"));
         }
         let parts = self.parts.entry(key).or_default();
         parts.extend_from_slice(&body);
         if !head.last {
             if self.parts.len() > self.limits.count {
-                return Err(WireError::Protocol(
-                    "too many messages are under way at once",
-                ));
+                return Err(WireError::Protocol("too many incomplete messages"));
             }
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! The first eight bytes from each end: what this is, and which versions of it are spoken.
+//! The eight-byte handshake that identifies the protocol and negotiates its version.
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -1,9 +1,6 @@
-//! A worker's session over one connection: what the two ends of [`prism_link::pair`] say to each other within a process, and what the
-//! gateway asks of the node ([`prism_link::NodeService`]), carried over any stream of bytes (TLS between machines, a pipe in tests).
-//!
-//! The worker dials; everything in both directions is on that one stream, so a node behind NAT needs no open port. Long messages are
-//! cut into frames and take turns, so that a file that is read does not hold back a heartbeat. Who is at the other end is known
-//! before anything here begins; still nothing it sends is taken on trust: every length is bounded.
+//! Multiplexes a worker's session messages and RPCs over one byte stream. The worker dials, so it needs no
+//! open port. Long messages are split into interleaved frames so that they cannot delay heartbeats. The peer
+//! is already authenticated, but every length it sends is still bounded.
 
 #![forbid(unsafe_code)]
 

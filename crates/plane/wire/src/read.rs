@@ -1,4 +1,4 @@
-//! The reading half: frames become messages, and whoever they are for gets them.
+//! Reassembles incoming frames into messages and dispatches them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -193,20 +193,18 @@ async fn deliver<M: Message>(
     match head.kind {
         Kind::Call => match &readers.answers {
             Some(answers) => answers.call(head.number, &whole),
-            None => Err(WireError::Protocol("a call to an end that answers none")),
+            None => Err(WireError::Protocol("unexpected call")),
         },
         Kind::Answer => match &readers.calls {
             Some(calls) => {
                 calls.answered(head.number, whole);
                 Ok(())
             }
-            None => Err(WireError::Protocol(
-                "an answer to an end that has asked nothing",
-            )),
+            None => Err(WireError::Protocol("unexpected response")),
         },
         _ => {
-            let message = M::read(readers.version, &whole)
-                .ok_or(WireError::Protocol("a message that cannot be read"))?;
+            let message =
+                M::read(readers.version, &whole).ok_or(WireError::Protocol("malformed message"))?;
             readers
                 .session
                 .send(message)

@@ -1,4 +1,4 @@
-//! The calls of [`prism_link::NodeService`] as data. The answer to each is a `Result` of what the method answers, and a rejection.
+//! Serializable node RPC requests. Each response is a `Result` of the method's return value or a rejection.
 
 use std::time::Duration;
 

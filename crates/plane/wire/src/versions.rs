@@ -1,8 +1,6 @@
-//! The session's messages in each version that is spoken. What a version does not have is not said in it; what has another form in it
-//! is written and read in that form.
-//!
-//! Version 1 knows no leases, and a job's spec has its first form. Version 2 compares nothing: who opens a session lists all. Up to version 3
-//! a spec has its second form, and in versions 4 and 5 its fourth and its fifth.
+//! Encodes session messages for each supported protocol version, omitting what a version lacks. Version 1 has
+//! no leases and uses spec format 1. Version 2 lists every run when a session opens. Versions 2 and 3 use
+//! spec format 2; versions 4 and 5 use formats 4 and 5.
 
 use bytes::Bytes as Blob;
 use prism_link::{JobBundle, ToControl, ToWorker};

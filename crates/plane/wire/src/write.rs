@@ -1,4 +1,4 @@
-//! The writing half: signs of life first, then the session's messages and the calls by turns, a frame each.
+//! Writes outgoing frames: keepalives first, then session messages and calls in turn, one frame each.
 
 use std::collections::VecDeque;
 use std::io;

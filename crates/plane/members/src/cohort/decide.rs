@@ -1,4 +1,4 @@
-//! What a server does next, as a function of what it has kept and of what it heard when it asked everybody.
+//! Chooses the next bootstrap step from the server's persisted state and its peers' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -102,14 +102,14 @@ impl fmt::Display for Wait {
         match self {
             Self::Silent(at, why) => write!(
                 f,
-                "{at} was named and does not answer ({why}); it may belong to a cluster, so none is founded before it does"
+                "{at} is not responding ({why}); bootstrap must wait for it, because it may already belong to a cluster"
             ),
             Self::Few(are, expected) => {
-                write!(f, "{are} of {expected} servers that are expected are here")
+                write!(f, "found {are} of {expected} expected servers")
             }
             Self::Many(are, expected) => write!(
                 f,
-                "{are} servers with this token are here, and {expected} are expected; stop those that are too many"
+                "found {are} servers with this token but expected {expected}; stop the extra servers"
             ),
             Self::Expects(name, other) => {
                 write!(
@@ -122,25 +122,25 @@ impl fmt::Display for Wait {
             }
             Self::Twice(id) => write!(
                 f,
-                "two processes say that they are server {id}; a copied data directory must not be started: stop one, and empty its directory"
+                "two processes claim to be server {id}, so a data directory was copied; stop one and empty its directory"
             ),
             Self::Differs(name) => write!(f, "{name} does not see the same servers yet"),
             Self::Promises(names) => {
                 let names: Vec<&str> = names.iter().map(Name::as_str).collect();
-                write!(f, "{} have to agree yet", names.join(" and "))
+                write!(f, "waiting for {} to agree", names.join(" and "))
             }
-            Self::Founder(id, true) => write!(f, "server {id} is about to found the cluster"),
+            Self::Founder(id, true) => write!(f, "server {id} is about to create the cluster"),
             Self::Founder(id, false) => write!(
                 f,
-                "server {id} was to found the cluster and does not answer; if it is lost for good and has founded none, start all again with empty directories"
+                "server {id} was chosen to create the cluster but is not responding; if it is permanently lost and created no cluster, restart all servers with empty data directories"
             ),
             Self::Stranger(at, cluster) => write!(
                 f,
-                "{at} is a server of cluster {cluster} already and was started without the common token, so no other cluster is founded"
+                "{at} already belongs to cluster {cluster} and was started without the bootstrap token, so no new cluster will be created"
             ),
             Self::Clusters(a, b) => write!(
                 f,
-                "the servers that were named are of two clusters, {a} and {b}; name those of one"
+                "the listed servers belong to two clusters, {a} and {b}; list the servers of only one"
             ),
         }
     }

@@ -1,16 +1,15 @@
-//! Servers that found a cluster together: those that have a common token ask each other who is there, and when as many as are expected
-//! see each other, exactly one of them founds the cluster and the others join it.
+//! Multi-server bootstrap. Once the expected number of servers with the same token see each other, exactly
+//! one creates the cluster and the others join it.
 //!
-//! **Why only one can found.** Each server promises itself to one set of servers at a time, and keeps that on disk before it tells
-//! anybody. The one with the smallest id of a set may found it, and does so only after every other server of the set has said, since
-//! that one asked, that it is promised to this very set. Two sets that have a server in common can't both be promised whole. Sets that
-//! have none in common could each be founded; but every server named to any of a set has to answer and to be of it, so whoever names
-//! each other never founds twice, and whoever hears of a cluster never founds at all.
+//! **Safety.** A server promises itself to one set of servers at a time, and persists the promise before
+//! announcing it. The server with the lowest ID creates the cluster, but only after every other server in
+//! the set has freshly confirmed its promise. Overlapping sets therefore cannot both succeed. Every listed
+//! server must respond and be in the set, so servers that list each other cannot form disjoint sets. A
+//! server that discovers an existing cluster never creates one.
 //!
-//! **Why it comes to an end.** A promise is bound to an epoch of its founder, a number that grows whenever that server gives a promise
-//! up or makes one to another's set. Whoever hears of a greater one is free: what it was promised to can't be founded any more. So the
-//! founder of a set that does not come about gives it up, and the others follow. When the founder itself is lost, nobody can know
-//! whether it has founded; then people decide.
+//! **Liveness.** A promise is tied to the founder's epoch, which increases whenever the founder abandons a
+//! promise or joins another set. Seeing a higher epoch releases the promise. If the founder is lost, the
+//! others cannot know whether it created the cluster, and an operator must decide.
 
 mod decide;
 mod talk;

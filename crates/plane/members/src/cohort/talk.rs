@@ -1,4 +1,4 @@
-//! Asking and being asked, over connections that only those make who have the common token.
+//! Exchanges bootstrap status over connections authenticated by the bootstrap token.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -143,12 +143,12 @@ impl Cohort {
                             let _place = place;
                             let answered = tokio::time::timeout(PATIENCE, cohort.welcome(stream));
                             if let Ok(Err(error)) = answered.await {
-                                tracing::debug!(%from, %error, "who asked whether a cluster is to be founded is not answered");
+                                tracing::debug!(%from, %error, "cannot answer a bootstrap request");
                             }
                         });
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "a connection of another server is not accepted");
+                        tracing::warn!(%error, "cannot accept a connection from another server");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 }
@@ -213,7 +213,7 @@ impl Cohort {
             }
             let over: Vec<&String> = next.difference(&asked).collect();
             if let Some(name) = over.first() {
-                let why = format!("more than {ADDRESSES} addresses were named");
+                let why = format!("more than {ADDRESSES} addresses were listed");
                 round.silent.push(((*name).clone(), why));
             }
             round.waits.remove(&me.id);
@@ -258,9 +258,12 @@ fn take(
 /// Asks at every address of a name: one has to answer.
 async fn ask_name(name: &str, connect: &ClientConfig, from: &str) -> Result<Vec<Heard>, String> {
     let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(name)).await;
-    let found = found.map_err(|_| "its name is not found in time".to_owned())?;
+    let found = found.map_err(|_| "the DNS lookup timed out".to_owned())?;
     let found: Vec<SocketAddr> = found.map_err(|e| e.to_string())?.take(8).collect();
-    let (mut all, mut last) = (Vec::new(), "its name has no address".to_owned());
+    let (mut all, mut last) = (
+        Vec::new(),
+        "its host name resolves to no address".to_owned(),
+    );
     for address in found {
         match ask(address, connect, from).await {
             Ok(heard) => all.push(heard),
@@ -296,10 +299,12 @@ async fn said(address: SocketAddr, connect: &ClientConfig, from: &str) -> Result
     });
     match asked.await {
         Ok(Ok(said)) => Ok(said),
-        Ok(Err(MemberError::NotTrusted { .. })) => Err("it has another common token".to_owned()),
+        Ok(Err(MemberError::NotTrusted { .. })) => {
+            Err("it has a different bootstrap token".to_owned())
+        }
         Ok(Err(MemberError::Unreachable { why, .. })) => Err(why.to_string()),
         Ok(Err(why)) => Err(why.to_string()),
-        Err(_) => Err("no answer in time".to_owned()),
+        Err(_) => Err("timed out waiting for a response".to_owned()),
     }
 }
 

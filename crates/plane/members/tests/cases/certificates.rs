@@ -1,4 +1,4 @@
-//! Each wrong certificate at each door.
+//! Tests each kind of invalid certificate against each cluster protocol.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Makes certificates, right ones and wrong ones, and shows them.
+//! Creates valid and invalid test certificates and presents them to the listener.
 
 use std::sync::Arc;
 use std::time::Duration;

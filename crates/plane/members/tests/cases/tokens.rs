@@ -1,4 +1,4 @@
-//! Join tokens and requests for certificates.
+//! Tests validation of join tokens and certificate signing requests.
 
 use std::sync::Arc;
 

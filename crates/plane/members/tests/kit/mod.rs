@@ -1,4 +1,4 @@
-//! A cluster of one server with its listener on loopback, and workers that are played.
+//! Test fixture: a one-server cluster on loopback with fake workers.
 #![allow(dead_code, reason = "each test file uses its own part")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 

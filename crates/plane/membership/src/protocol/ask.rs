@@ -1,5 +1,5 @@
-//! Questions to all members that are alive, each answered by each within a deadline: how keys are spread and how a node says goodbye.
-//! They travel in the same sealed datagrams, are repeated until answered, and do no harm when done twice.
+//! Queries to all live members, used to distribute keys and announce departure. They are idempotent and are
+//! retransmitted until answered or until a deadline passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,10 +50,10 @@ pub enum KeyRefusal {
     #[error("it does not have the key")]
     Unknown,
     /// The key is its primary.
-    #[error("it seals with that key")]
+    #[error("it uses that key as its primary key")]
     Primary,
     /// Its ring is full.
-    #[error("its ring is full")]
+    #[error("its keyring is full")]
     Full,
     /// It has another key with the same id.
     #[error("it has another key with the same id")]

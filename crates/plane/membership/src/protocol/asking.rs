@@ -1,4 +1,4 @@
-//! Questions to all: this node's own, and those of others.
+//! Sends this node's cluster-wide queries and answers those of other nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The engine: one node's gossip as a function of datagrams and time. It decides nothing for others: what it knows is a hint.
+//! One node's gossip state machine, driven by datagrams and time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

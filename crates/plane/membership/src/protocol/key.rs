@@ -1,4 +1,4 @@
-//! The key that gossip is sealed with, and its text form `pk1.KEY.CHECK`.
+//! The gossip encryption key and its text form, `pk1.KEY.CHECK`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -39,13 +39,13 @@ impl FromStr for KeyId {
             .ok()
             .filter(|_| hex)
             .map(|n| Self(n.to_be_bytes()))
-            .ok_or(KeyError("a key's id is 8 hex digits"))
+            .ok_or(KeyError("a key ID must be 8 hex digits"))
     }
 }
 
 /// Why a text is no key, or none could be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no gossip key: {0}")]
+#[error("invalid gossip key: {0}")]
 pub struct KeyError(&'static str);
 
 /// A secret of 32 bytes that the servers of one cluster share. Who has it can read and write their gossip; it opens nothing else.
@@ -59,7 +59,8 @@ impl GossipKey {
     /// When the system gives no random numbers.
     pub fn generate() -> Result<Self, KeyError> {
         let mut key = [0; 32];
-        getrandom::fill(&mut key).map_err(|_| KeyError("the system gives no random numbers"))?;
+        getrandom::fill(&mut key)
+            .map_err(|_| KeyError("the system random number generator failed"))?;
         Ok(Self(key))
     }
 
@@ -127,12 +128,12 @@ impl FromStr for GossipKey {
             .ok_or(KeyError("expected pk1.KEY.CHECK"))?;
         if check(body) != sum {
             return Err(KeyError(
-                "its check does not fit: the text was cut or changed; copy all of it",
+                "its checksum does not match, so it was truncated or altered; copy the whole key",
             ));
         }
         let bytes = BASE64
             .decode(key)
-            .map_err(|_| KeyError("its middle is not base64"))?;
+            .map_err(|_| KeyError("its second part is not valid base64"))?;
         let bytes = bytes
             .try_into()
             .map_err(|_| KeyError("it is not 32 bytes long"))?;

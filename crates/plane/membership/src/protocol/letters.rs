@@ -1,4 +1,4 @@
-//! Letters: how nodes meet and compare what they know of each other.
+//! Handles the messages that introduce nodes and synchronize their member lists.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Members as others see them.
+//! A member's state as seen by other nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;

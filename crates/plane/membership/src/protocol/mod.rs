@@ -1,5 +1,5 @@
-//! What gossip is, without a socket, a clock or randomness of its own: bytes, time and entropy come in, bytes and events come out. The
-//! shell ([`crate::Gossip`]) and the tests' network in memory run the same [`Engine`].
+//! The gossip protocol without I/O: bytes, time and entropy in; bytes and events out. Production and the
+//! simulated test network run the same code.
 
 mod ask;
 mod asking;

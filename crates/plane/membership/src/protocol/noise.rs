@@ -1,4 +1,4 @@
-//! Numbers drawn from a seed that the shell gives: who is asked next, not secrets.
+//! A seeded random number generator for peer selection. Not for secrets.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

@@ -1,4 +1,4 @@
-//! What the failure detector knows a node by: small, because it is in every datagram. The rest is in the [`Profile`](super::Profile).
+//! A node's identity in the failure detector, kept small because every datagram carries it.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -24,7 +24,7 @@ pub struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// Nothing can be sent there.
-    #[error("{0} is no address that others can send to: {1}")]
+    #[error("other nodes cannot send to {0}: {1}")]
     Address(SocketAddr, &'static str),
     /// Out of range.
     #[error("the incarnation {0} is out of range")]
@@ -55,11 +55,11 @@ impl Peer {
 pub(crate) fn unfit(address: SocketAddr) -> Option<&'static str> {
     let ip = address.ip();
     match ip {
-        _ if ip.is_unspecified() => Some("it means every address of a machine; name one"),
-        _ if ip.is_multicast() => Some("it is a group, not a machine"),
-        IpAddr::V4(v4) if v4.is_broadcast() => Some("it means every machine of a network"),
+        _ if ip.is_unspecified() => Some("it is a wildcard address; use a specific one"),
+        _ if ip.is_multicast() => Some("it is a multicast address"),
+        IpAddr::V4(v4) if v4.is_broadcast() => Some("it is a broadcast address"),
         IpAddr::V6(v6) if v6.is_unicast_link_local() => {
-            Some("a link-local address means nothing without an interface")
+            Some("a link-local address requires an interface")
         }
         _ if address.port() == 0 => Some("its port is 0"),
         _ => None,

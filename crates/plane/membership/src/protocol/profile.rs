@@ -1,4 +1,4 @@
-//! What a member says about itself beyond what the failure detector needs: carried with a version, the newest wins.
+//! Versioned metadata that a member publishes about itself. The highest version wins.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,19 +13,19 @@ use crate::protocol::peer::{MAX_INCARNATION, unfit};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
     /// Too many tags.
-    #[error("{0} tags; at most {max} are carried", max = Tags::MAX_ENTRIES)]
+    #[error("{0} tags; the limit is {max}", max = Tags::MAX_ENTRIES)]
     TooManyTags(usize),
     /// Tags that are too long together.
-    #[error("tags of {0} bytes together; at most {max} are carried", max = Tags::MAX_BYTES)]
+    #[error("the tags total {0} bytes; the limit is {max}", max = Tags::MAX_BYTES)]
     TagsTooLong(usize),
     /// A tag that has no name, or control characters.
-    #[error("the tag {0:?} has no name, or a control character in it")]
+    #[error("the tag {0:?} has an empty name or contains a control character")]
     Tag(String),
     /// Too many addresses or one that nothing can be sent to.
-    #[error("at most {max} addresses are carried, and each must be one to send to", max = Who::MAX_ADDRESSES)]
+    #[error("at most {max} addresses are allowed, and each must be a valid unicast address", max = Who::MAX_ADDRESSES)]
     Addresses,
     /// Too many roles, or too long ones.
-    #[error("at most {max} roles of {length} characters are carried", max = Who::MAX_ROLES, length = Who::MAX_ROLE)]
+    #[error("at most {max} roles of up to {length} characters are allowed", max = Who::MAX_ROLES, length = Who::MAX_ROLE)]
     Roles,
     /// An incarnation or version out of range.
     #[error("an incarnation or version is out of range")]
@@ -86,7 +86,7 @@ impl<'de> Deserialize<'de> for Tags {
         let count = list.len();
         let tags: BTreeMap<String, String> = list.into_iter().collect();
         if tags.len() != count {
-            return Err(serde::de::Error::custom("a tag is named twice"));
+            return Err(serde::de::Error::custom("duplicate tag"));
         }
         Self::new(tags).map_err(serde::de::Error::custom)
     }

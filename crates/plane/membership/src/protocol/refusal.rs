@@ -1,4 +1,4 @@
-//! Why a datagram was not taken, and the counts that metrics are made of.
+//! Reasons for dropping a datagram, and their metric counters.
 
 use crate::protocol::key::KeyId;
 
@@ -6,42 +6,42 @@ use crate::protocol::key::KeyId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Longer than any of ours.
-    #[error("longer than a datagram of ours may be")]
+    #[error("it is too long")]
     TooLong,
     /// Shorter than any of ours.
-    #[error("shorter than a datagram of ours can be")]
+    #[error("it is too short")]
     TooShort,
     /// Another version of the format, or something else altogether.
-    #[error("version {0} of the format is not spoken here")]
+    #[error("format version {0} is not supported")]
     Version(u8),
     /// Of another cluster.
-    #[error("it is of another cluster")]
+    #[error("it is from another cluster")]
     Cluster,
     /// Sealed with a key that is not in the ring.
     #[error(
-        "it is sealed with key {0}, which this node does not have: install that key here, or take it out of use there"
+        "it is encrypted with key {0}, which this node does not have; install the key here, or stop using it on the sender"
     )]
     UnknownKey(KeyId),
     /// The seal is broken: changed on the way, or not made with the key it names.
-    #[error("its seal is broken: it was changed on the way, or made without the key")]
+    #[error("it failed authentication: it was altered in transit or created without the key")]
     Seal,
     /// Seen before, or older than the window of counters.
-    #[error("it was received before, or is far older than what was")]
+    #[error("it is a duplicate or older than the replay window")]
     Replayed,
     /// The seal is good, and what is in it makes no sense.
-    #[error("its seal is good, but what it says is malformed")]
+    #[error("it is authentic, but its content is malformed")]
     Malformed,
     /// Meant for another node, or for an earlier start of this one.
-    #[error("it is meant for another node, or for an earlier start of this one")]
+    #[error("it is addressed to another node or to an earlier incarnation of this node")]
     NotForUs,
     /// Says that it comes from this very node.
     #[error("it names this node as its sender")]
     Ourselves,
     /// Comes from a start of a node that is over, or answers nothing that was asked.
-    #[error("it is of an earlier start of its sender, or answers nothing that was asked")]
+    #[error("it is from an earlier incarnation of its sender, or is an unsolicited response")]
     Stale,
     /// There are as many members as there may be.
-    #[error("there are as many members as this node keeps")]
+    #[error("this node has reached its member limit")]
     Full,
     /// This node has left, and listens no more.
     #[error("this node is leaving")]

@@ -1,4 +1,4 @@
-//! The key ring: one key seals, any opens, so that a key can be replaced while gossip goes on.
+//! The keyring. The primary key encrypts and any key decrypts, which allows online rotation.
 
 use crate::protocol::key::{GossipKey, KeyId};
 
@@ -9,16 +9,16 @@ pub const MAX_KEYS: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
     /// There are as many keys as there may be.
-    #[error("the ring holds {MAX_KEYS} keys already: remove one first")]
+    #[error("the keyring already holds {MAX_KEYS} keys: remove one first")]
     Full,
     /// There is no such key.
-    #[error("no key {0} in the ring: install it first")]
+    #[error("key {0} is not in the keyring: install it first")]
     Unknown(KeyId),
     /// The key is the one that seals.
-    #[error("key {0} is the primary, which seals: use another one first")]
+    #[error("key {0} is the primary encryption key: switch to another key first")]
     Primary(KeyId),
     /// Another key has the same id.
-    #[error("another key with the id {0} is in the ring: generate a new one")]
+    #[error("the keyring has another key with ID {0}: generate a new one")]
     Clash(KeyId),
 }
 

@@ -1,14 +1,14 @@
-//! The datagram: a head in the clear, and a body sealed with AES-256-GCM.
+//! Datagram encryption: a plaintext header and an AES-256-GCM body.
 //!
 //! ```text
-//!  0      1          5        9          25           33
-//!  | ver  | cluster  | key id | boot     | counter    | sealed body ... | tag (16)
+//! 0      1          5        9          25           33
+//! | ver  | cluster  | key id | boot     | counter    | encrypted body ... | tag (16)
 //! ```
 //!
-//! `cluster` is four bytes of a hash, so that a datagram of another cluster is told from one that was changed; the whole cluster id is
-//! bound as additional data, as the head is. `boot` is drawn at random at each start of a process. The key that seals is derived from
-//! the ring's key, the cluster and `boot` with HMAC-SHA-256 (the counter-free case of NIST SP 800-108), so that two processes never use
-//! the same key with the same nonce, whatever they send; the nonce is the counter, which a process never uses twice.
+//! `cluster` is a four-byte hash that distinguishes another cluster's datagrams from altered ones. The header
+//! and full cluster ID are authenticated as additional data. The encryption key is derived from the keyring
+//! key, the cluster ID and `boot` with HMAC-SHA-256 (NIST SP 800-108, without a counter). `boot` is random
+//! per process and the nonce is the counter, so no key and nonce pair is ever reused.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hmac;

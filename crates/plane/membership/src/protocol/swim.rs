@@ -1,5 +1,5 @@
-//! Packets of the failure detector, read once before it sees them: what it would choke on is refused whole, and what is said about this
-//! node or about nodes that there is no room for is known beforehand.
+//! Validates SWIM packets before the failure detector sees them. Rejects packets it cannot handle, and finds
+//! updates about this node or about nodes beyond the member limit.
 
 use foca::{Codec, Header, Member, Message, PostcardCodec};
 

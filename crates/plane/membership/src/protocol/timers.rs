@@ -1,8 +1,6 @@
-//! What is due when, on a clock that stands still while this node is held up.
-//!
-//! A process that was stopped, or got no processor, finds all its timers due at once when it goes on, and its questions unanswered: it
-//! would accuse every member that it had asked. So a timer that is found late moves the clock back by as much: every round goes on
-//! where it was, with the time that it had left. (The idea is Lifeguard's, arxiv.org/abs/1707.00788: who is slow doubts itself first.)
+//! Timers on a clock that pauses while this process is stalled. Otherwise all probes would time out on resume
+//! and healthy members would be suspected, so a late timer moves the clock back by its delay. Based on
+//! Lifeguard (arxiv.org/abs/1707.00788).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Who is there, as the detector and the profiles together say; what this node says of itself; who is forgotten.
+//! Builds the member list from the failure detector and member metadata, and expires old entries.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Which datagrams were received already: for each start of each sender the highest counter and a bitmap below it, as IPsec does it
-//! (RFC 4303, appendix A2). Only what opened well gets in here, so a stranger grows nothing.
+//! Replay protection: the highest counter and a bitmap for each sender process, as in IPsec (RFC 4303,
+//! appendix A2). Only authenticated datagrams are recorded, so outsiders cannot grow the table.
 
 use std::collections::BTreeMap;
 

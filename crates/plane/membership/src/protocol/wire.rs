@@ -1,4 +1,4 @@
-//! What is sealed in a datagram: one byte of kind, then either a packet of the failure detector or one of our own letters, in postcard.
+//! The datagram payload: one kind byte, then a SWIM packet or a postcard-encoded Prism message.
 
 use prism_types::NodeId;
 use serde::{Deserialize, Deserializer, Serialize};

@@ -1,4 +1,4 @@
-//! Floods, and members that lie.
+//! Tests floods and members that send false information.
 
 use super::*;
 

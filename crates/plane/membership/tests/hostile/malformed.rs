@@ -1,4 +1,4 @@
-//! Well sealed, and without sense.
+//! Tests correctly encrypted datagrams with malformed content.
 
 use super::*;
 

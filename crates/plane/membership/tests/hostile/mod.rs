@@ -1,5 +1,5 @@
-//! Datagrams of all the wrong kinds against one member of three: each is refused, counted under its reason, answered by nothing, and
-//! leaves everything as it was.
+//! Sends invalid datagrams to one of three members. Each must be dropped and counted by reason, with no
+//! response and no state change.
 
 use crate::kit;
 

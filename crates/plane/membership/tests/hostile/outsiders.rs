@@ -1,4 +1,4 @@
-//! Of those who do not have the key, or play back what others sent.
+//! Tests replayed datagrams and senders without the key.
 
 use super::*;
 

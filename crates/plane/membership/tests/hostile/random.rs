@@ -1,4 +1,4 @@
-//! Whatever can be sent.
+//! Tests arbitrary datagram content.
 
 use super::*;
 

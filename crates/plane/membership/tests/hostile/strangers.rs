@@ -1,4 +1,4 @@
-//! Well sealed, and of strangers, for others, or for the past.
+//! Tests correctly encrypted datagrams that are stale, misaddressed or from unknown senders.
 
 use super::*;
 

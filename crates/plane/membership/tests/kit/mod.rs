@@ -1,5 +1,5 @@
-//! A network in memory: engines, one clock, one seed. It loses, delays, reorders and repeats datagrams, cuts links, stops and restarts
-//! nodes. The same seed gives the same run, byte for byte.
+//! A deterministic, seeded in-memory network. It drops, delays, reorders and duplicates datagrams, cuts
+//! links, and stops and restarts nodes.
 
 #![allow(dead_code, reason = "each test file uses a part of it")]
 

@@ -1,4 +1,4 @@
-//! One member of three, before whom hostile datagrams are played.
+//! Test fixture: a three-member cluster in which one member receives invalid datagrams.
 
 use foca::{Codec, Header, Message, PostcardCodec};
 use prism_membership::protocol::{Boot, Letter, Peer, Say, Sealer, To, letter_body};

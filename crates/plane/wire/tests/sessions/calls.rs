@@ -1,4 +1,4 @@
-//! Calls of a node: their answers, those that are given up, and how many there may be.
+//! Tests RPC responses, cancellation and concurrency limits.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Ends that break the protocol, and noise.
+//! Tests protocol violations and random input.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node that can be asked, both ends of a session, and frames written and read by hand.
+//! Test fixtures: a fake node, both ends of a session, and raw frame I/O.
 
 use std::future::Future;
 use std::sync::Arc;

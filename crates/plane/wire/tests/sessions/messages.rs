@@ -1,4 +1,4 @@
-//! Messages, in order and whole.
+//! Tests that messages arrive complete and in order.
 
 use prism_link::*;
 use prism_types::*;

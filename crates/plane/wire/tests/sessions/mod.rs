@@ -1,4 +1,4 @@
-//! Sessions over a pipe: what is said arrives in order, calls are answered, and whatever the other end sends, this one lives.
+//! Tests sessions over a pipe: ordered delivery, RPCs and resilience to malformed input.
 
 mod calls;
 mod hostile;

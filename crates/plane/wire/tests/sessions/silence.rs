@@ -1,4 +1,5 @@
-//! Ends that say nothing, or say that they live and do not read. By the real clock, so all wait at the same time, in one test.
+//! Tests peers that go silent, or send keepalives without reading. The cases use the real clock, so they run
+//! concurrently in one test.
 
 use std::time::Duration;
 
@@ -63,7 +64,9 @@ async fn no_call_waits_for_a_node_that_has_fallen_silent() {
         (Reason::Lost, Outcome::Unknown)
     );
     assert!(
-        refused.message.contains("node w3 has said nothing for 8 s"),
+        refused
+            .message
+            .contains("node w3 has not responded for 8 s"),
         "{refused}"
     );
     // Who comes later is told at once, and that nothing was done.
@@ -74,7 +77,7 @@ async fn no_call_waits_for_a_node_that_has_fallen_silent() {
         (Reason::Lost, Outcome::NotApplied)
     );
     assert!(
-        refused.retryable && refused.message.contains("node w3 has said nothing"),
+        refused.retryable && refused.message.contains("node w3 has not responded"),
         "{refused}"
     );
     // Calls that do not fit into what nobody reads any more are no exception: none is made.

@@ -1,8 +1,8 @@
-# Prism in a container. `docker build -t prism .`, then see docs/install.md for how to start it.
+# Build with `docker build -t prism .`. See docs/how-to/containers.md for how to run it.
 #
-# Tasks and sandboxes see the programs of this image: add what yours need with `FROM prism` and a line of apt-get.
+# Tasks and sandboxes use this image's programs. To add more, build an image `FROM prism`.
 
-# An image that has both programs in /out/bin, in place of building them here.
+# To skip the build, set PROGRAMS to an image that has both binaries in /out/bin.
 ARG PROGRAMS=build
 ARG BASE=debian:13-slim
 
@@ -15,12 +15,12 @@ FROM ${PROGRAMS} AS programs
 FROM ${BASE}
 RUN command -v python3 || { apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*; }
 COPY --from=programs /out/bin/ /usr/bin/
-# A volume, because no overlay, which sandboxes are made of, can lie on the container's own. It is for whichever account the container runs as.
+# Sandboxes need a volume because overlayfs cannot be nested. Mode 1777 lets the container run as any user.
 RUN install -d -m 1777 /var/lib/prism
 VOLUME /var/lib/prism
-# The API, and where other machines join.
+# The API port and the cluster port.
 EXPOSE 8008 4200
 COPY packaging/container.toml packaging/container-ipv6.toml packaging/container-entrypoint /usr/share/prism/
-# They have the modes of the checkout.
+# COPY keeps the checkout's permissions, which may be too strict.
 RUN chmod -R a+rX /usr/share/prism
 ENTRYPOINT ["/bin/sh", "/usr/share/prism/container-entrypoint"]

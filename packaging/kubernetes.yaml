@@ -1,4 +1,4 @@
-# A Prism server, and a worker on every node. The image is that of the repository's Dockerfile, where your nodes find it.
+# One Prism server, and a worker on every node. Build the repository's Dockerfile and make the image available to your nodes.
 #
 #   kubectl apply -f packaging/kubernetes.yaml
 #   kubectl -n prism wait --for=condition=Ready pod/server-0 --timeout=5m
@@ -6,18 +6,18 @@
 #       kubectl -n prism create secret generic join --from-file=token=/dev/stdin
 #   kubectl -n prism exec server-0 -- prismctl node cordon server-0
 #
-# The last keeps work off the server: the worker beside it offers the same machine.
+# Cordon the server because a worker already offers that machine's capacity.
 #
-# Sandboxes see the processes of their worker's pod, so `ps` and `pkill` do not work in them. From Kubernetes 1.33 on they see only their own with `hostUsers: false` for the pod and
-# `procMount: Unmasked` in its securityContext.
-# Settings go in `args` or `env`. An /etc/prism/prism.toml takes the place of the image's, and needs its `api` and `serf` ("0.0.0.0:8008", "0.0.0.0:4200").
-# The workers wait for the secret. Each joins once; a node that is added after the token has expired needs a new one.
+# Sandboxes see the pod's /proc, so `ps` and `pkill` do not work in them. To fix this on Kubernetes 1.33 and later, set
+# `hostUsers: false` on the pod and `procMount: Unmasked` in the container's securityContext.
+# Put settings in `args` or `env`. A mounted /etc/prism/prism.toml must set api = "0.0.0.0:8008" and serf = "0.0.0.0:4200".
+# Workers wait for the secret and use it once. Nodes added after the token expires need a new token.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: prism
   labels:
-    # What sandboxes are made with is more than the stricter standards let a pod ask for; no pod here is privileged.
+    # The stricter standards forbid the unconfined profiles that sandboxes need. No pod here is privileged.
     pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1
@@ -27,7 +27,7 @@ metadata:
   namespace: prism
 spec:
   clusterIP: None
-  # The server is reached at its name before it is ready, by itself.
+  # The server must resolve its own name before it is ready.
   publishNotReadyAddresses: true
   selector: {app: prism-server, statefulset.kubernetes.io/pod-name: server-0}
   ports:
@@ -41,7 +41,7 @@ metadata:
   namespace: prism
 spec:
   serviceName: server
-  # Further servers join in another way: docs/guides/servers.md.
+  # Do not scale this. To add servers, see docs/how-to/high-availability.md.
   replicas: 1
   selector:
     matchLabels: {app: prism-server}
@@ -58,7 +58,7 @@ spec:
             - sh
             - -c
             - |
-              [ "$POD" = server-0 ] || { echo "error: $POD would begin a cluster of its own: scale to 1 replica, and see docs/guides/servers.md" >&2; exit 2; }
+              [ "$POD" = server-0 ] || { echo "error: $POD would create a separate cluster; scale to 1 replica and see docs/how-to/high-availability.md" >&2; exit 2; }
               exec sh /usr/share/prism/container-entrypoint "$@"
             - sh
           env:
@@ -74,7 +74,7 @@ spec:
           readinessProbe:
             httpGet: {path: /health, port: 8008, scheme: HTTPS}
           securityContext:
-            # The filter and the profile of most engines forbid the namespaces that sandboxes are made of; CRI-O leaves out the capability.
+            # Default seccomp and AppArmor profiles block namespace creation, and CRI-O drops SETFCAP.
             seccompProfile: {type: Unconfined}
             appArmorProfile: {type: Unconfined}
             capabilities: {add: [SETFCAP]}
@@ -106,7 +106,7 @@ spec:
         - name: prismd
           image: prism
           imagePullPolicy: IfNotPresent
-          # A node's name may have dots and 253 letters; a machine's name here has no dots, and 63, and is not the server's.
+          # Prism node names must be unique, without dots and at most 63 characters. Kubernetes allows dots and 253.
           command:
             - sh
             - -c
@@ -131,7 +131,7 @@ spec:
             - {name: data, mountPath: /var/lib/prism}
             - {name: token, mountPath: /token, readOnly: true}
       volumes:
-        # Stays with the node, as does who it is.
+        # Keep the worker's data and identity across pod restarts.
         - name: data
           hostPath: {path: /var/lib/prism, type: DirectoryOrCreate}
         - name: token

@@ -1,4 +1,4 @@
-//! `cargo xtask plots`: runs the benches that have a curve, keeps what they printed in `docs/performance/`, and draws it.
+//! `cargo xtask plots`: runs the benches that have a curve, keeps what they printed in `docs/reference/performance/`, and draws it.
 
 mod chart;
 
@@ -11,7 +11,7 @@ use crate::repo::Repo;
 use chart::{Chart, Series};
 
 /// Where results and plots are kept.
-const DIR: &str = "docs/performance";
+const DIR: &str = "docs/reference/performance";
 
 /// A number of a point of a curve, if it has it.
 type Figure = fn(&Value) -> Option<f64>;

@@ -148,6 +148,8 @@ pub(crate) struct Args {
     #[arg(help_heading = help::LOGGING)]
     pub(crate) log_format: Option<String>,
     #[command(flatten)]
+    pub(crate) timeouts: crate::timeouts::TimeoutArgs,
+    #[command(flatten)]
     pub(crate) store: StoreArgs,
     #[command(flatten)]
     pub(crate) issuer: IssuerArgs,

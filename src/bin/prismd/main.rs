@@ -24,6 +24,7 @@ mod purge;
 mod runs_beside;
 mod settings;
 mod signals;
+mod timeouts;
 
 use args::Args;
 use caveats::caveats;
@@ -228,6 +229,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.api_tls = settings.api_tls;
     config.tls = settings.tls.clone();
     config.retention = settings.retention;
+    config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();
     config.cors_origins = settings.cors_origins.clone();
     config.allow_plain = settings.allow_plain;

@@ -197,6 +197,8 @@ struct File {
     #[serde(flatten)]
     offers: crate::offers::OfferArgs,
     #[serde(flatten)]
+    timeouts: crate::timeouts::TimeoutArgs,
+    #[serde(flatten)]
     store: StoreFile,
     #[serde(flatten)]
     issuer: IssuerFile,
@@ -271,6 +273,7 @@ pub(crate) struct Settings {
     pub(crate) allow_plain: bool,
     pub(crate) cors_origins: Vec<prism_node::CorsOrigin>,
     pub(crate) offers: prism_node::Offers,
+    pub(crate) timeouts: prism_node::ClusterTimeouts,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
     pub(crate) log_json: bool,
@@ -346,6 +349,7 @@ impl Settings {
             cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
+            timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
             log_level: log_level(args.log_level.or(file.log_level))?,
             log_json: log_json(args.log_format.or(file.log_format))?,
@@ -486,6 +490,7 @@ fn read_file(path: &Path) -> Result<File, String> {
             all.chain(issuer::FILE_KEYS)
                 .chain(keep::FILE_KEYS)
                 .chain(crate::offers::FILE_KEYS)
+                .chain(crate::timeouts::FILE_KEYS)
         };
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
@@ -578,6 +583,7 @@ mod tests {
             .chain(issuer::FILE_KEYS)
             .chain(keep::FILE_KEYS)
             .chain(crate::offers::FILE_KEYS)
+            .chain(crate::timeouts::FILE_KEYS)
         {
             assert!(keys.contains_key(key), "{key}");
         }

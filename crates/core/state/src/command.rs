@@ -72,7 +72,7 @@ pub enum Command {
     },
     /// A node says that it is there, and what it has. Makes it `HEALTHY`.
     RegisterNode(Registration),
-    /// A node's lease changed state. `OFFLINE` is said only of a node that was not heard of for [`prism_types::LEASE`].
+    /// A node's lease changed state. `OFFLINE` is said only of a node that was silent for [`crate::State::offline_after`].
     SetNodeState {
         /// The node.
         id: NodeId,

@@ -35,6 +35,16 @@ fn wait(w: &World, job: JobId) -> u64 {
 }
 
 #[test]
+fn a_short_node_lease_does_not_apply_to_a_node_with_a_single_instance_task() {
+    let mut w = World::new(2, 4);
+    let job = single(&mut w);
+    w.place(job, 0, [0]);
+    let short = Millis(6_000);
+    assert_eq!(w.state.offline_after(node_id(0), short), LEASE);
+    assert_eq!(w.state.offline_after(node_id(1), short), short);
+}
+
+#[test]
 fn a_silent_node_is_waited_for_to_the_end_of_its_lease() {
     let mut w = World::new(2, 4);
     let job = single(&mut w);

@@ -26,6 +26,8 @@ pub struct Config {
     pub log_bytes: u64,
     /// A new log file is begun when the current one is larger than this. In bytes.
     pub segment_bytes: u64,
+    /// The leader's lease. When it expires, a follower waits another 60 to 100% of it and starts an election.
+    pub election_timeout_ms: u64,
 }
 
 impl Config {
@@ -34,6 +36,7 @@ impl Config {
         Self {
             dir: dir.into(),
             server: 1,
+            election_timeout_ms: 500,
             bootstrap: true,
             dial: None,
             window: Window::default(),

@@ -59,20 +59,15 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Reply<T> {
     }
 }
 
-/// How often a leader says that it is there, milliseconds.
-const HEARTBEAT_MS: u64 = 100;
-/// A follower that hears nothing for the longest of these, and then for a time between the two, stands for election. Milliseconds.
-const ELECTION_MS: (u64, u64) = (300, 500);
-
 /// How consensus runs. It begins without timers: with one voter there is nobody to hear a heartbeat and nobody else to elect, so an
 /// idle store wakes up for nothing; `cluster::keep_time` starts them when others come. Snapshots are asked for by
 /// `store::keep_short`, which knows the log's bytes.
-pub(crate) fn config() -> Arc<openraft::Config> {
+pub(crate) fn config(election_timeout_ms: u64) -> Arc<openraft::Config> {
     Arc::new(openraft::Config {
         cluster_name: "prism".to_owned(),
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
+        heartbeat_interval: election_timeout_ms / 5,
+        election_timeout_min: election_timeout_ms * 3 / 5,
+        election_timeout_max: election_timeout_ms,
         enable_pre_vote: Some(true),
         enable_tick: false,
         snapshot_policy: SnapshotPolicy::Never,

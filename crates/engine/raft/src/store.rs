@@ -150,7 +150,8 @@ async fn start(config: &Config, log: Log, machine: Machine) -> Result<Raft, Stri
         dial: config.dial.clone(),
     };
     let text = |error: &dyn ToString| error.to_string();
-    let raft = Raft::new(server, raft::config(), network, log, machine)
+    let settings = raft::config(config.election_timeout_ms);
+    let raft = Raft::new(server, settings, network, log, machine)
         .await
         .map_err(|e| text(&e))?;
     if raft.is_initialized().await.map_err(|e| text(&e))? {

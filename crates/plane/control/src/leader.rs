@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use prism_scheduler::NodeView;
 use prism_state::{Action, Change, Command, Reply, State, encode_batch};
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Leadership, Store, StoreError};
-use prism_types::{Fence, Id, JobId, LEASE, NodeId, NodeState, Reason, Rejection, TimeMs};
+use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -33,10 +33,6 @@ const BEHIND: Duration = Duration::from_millis(10);
 const LEASE_CHECK: Duration = Duration::from_secs(1);
 /// A look at the leases that comes so late says that this leader itself was held up: stopped, or by a slow disk.
 const HELD_UP: Duration = Duration::from_secs(3);
-/// A node that has not been heard of for so long is `SUSPECT`.
-const SUSPECT_AFTER_MS: u64 = 6_000;
-/// A node that has not been heard of for so long is `OFFLINE`: its lease is over then, whoever gave it.
-const OFFLINE_AFTER_MS: u64 = LEASE.0;
 
 type Answer = (
     oneshot::Sender<Result<Reply, Rejection>>,
@@ -51,6 +47,8 @@ pub struct Leader {
     restores: mpsc::Receiver<crate::restore::Job>,
     /// When each node was last heard of; nodes without a session count from the start of this leader.
     started: TimeMs,
+    /// A node that is silent for this long is marked offline.
+    node_lease: Millis,
     lease_checked: Instant,
     /// Whether the last look at the leases was put off.
     held_up: bool,
@@ -88,6 +86,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             leadership,
             requests,
             lease_checked: Instant::now(),
+            node_lease: LEASE,
             held_up: false,
             placement: prism_scheduler::Config::default(),
             plan_again: None,
@@ -199,6 +198,13 @@ impl Leader {
         self
     }
 
+    /// Sets the time after which a silent node is marked offline.
+    #[must_use]
+    pub fn with_node_lease(mut self, lease: Millis) -> Self {
+        self.node_lease = lease;
+        self
+    }
+
     /// Runs until `shutdown`, or until the store fails or another leader takes over.
     ///
     /// # Errors
@@ -277,11 +283,11 @@ impl Leader {
             return;
         }
         let control = self.control.clone();
-        let started = self.started;
+        let (started, lease) = (self.started, self.node_lease);
         tokio::spawn(async move {
             let now = control.steady();
             let late = control
-                .read(|s| late_nodes(s, &control, started, now))
+                .read(|s| late_nodes(s, &control, lease, started, now))
                 .await;
             for (id, state) in late {
                 tracing::warn!(node = %id, %state, "node missed its heartbeats");
@@ -312,7 +318,7 @@ impl Leader {
                 break;
             }
             taken += 1;
-            if let Some(why) = self.not_given_up(&request.proposal.command) {
+            if let Some(why) = self.not_given_up(&state, &request.proposal.command) {
                 round.answers.push(Err(why));
                 continue;
             }
@@ -369,7 +375,7 @@ impl Leader {
     }
 
     /// Why a node that is to be given up is not: it was heard of after all since that was asked for, and its lease may have been renewed.
-    fn not_given_up(&self, command: &Command) -> Option<Rejection> {
+    fn not_given_up(&self, state: &State, command: &Command) -> Option<Rejection> {
         let Command::SetNodeState {
             id,
             state: NodeState::Offline,
@@ -380,7 +386,8 @@ impl Leader {
         let heard = self.control.heard(*id).unwrap_or_default();
         let silent = self.control.steady().since(heard.max(self.started)).0;
         let why = format!("node {id} was last seen {silent} ms ago, so it is not marked offline");
-        (silent < OFFLINE_AFTER_MS).then(|| Rejection::new(Reason::WrongState, why))
+        let lease = state.offline_after(*id, self.node_lease);
+        (silent < lease.0).then(|| Rejection::new(Reason::WrongState, why))
     }
 
     async fn commit(&self, changes: &[Change]) -> Result<(), ControlError> {
@@ -542,6 +549,7 @@ fn spec_size(spec: &prism_spec::JobSpec) -> usize {
 fn late_nodes(
     state: &State,
     control: &Control,
+    lease: Millis,
     started: TimeMs,
     now: TimeMs,
 ) -> Vec<(NodeId, NodeState)> {
@@ -552,9 +560,9 @@ fn late_nodes(
         let heard = heard_of.get(&record.id).copied();
         let heard = heard.unwrap_or_default().max(started);
         let want = match now.since(heard).0 {
-            OFFLINE_AFTER_MS.. => NodeState::Offline,
-            SUSPECT_AFTER_MS.. => NodeState::Suspect,
-            _ => continue,
+            silent if silent < lease.0 * 2 / 5 => continue,
+            silent if silent < state.offline_after(record.id, lease).0 => NodeState::Suspect,
+            _ => NodeState::Offline,
         };
         if record.state < want {
             late.push((record.id, want));

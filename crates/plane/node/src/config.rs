@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_types::{Labels, Name, Resources};
 
-use crate::{ExpectConfig, JoinConfig, TlsFiles};
+use crate::{ClusterTimeouts, ExpectConfig, JoinConfig, TlsFiles};
 
 /// Settings of a node.
 #[derive(Clone, Debug)]
@@ -44,6 +44,8 @@ pub struct NodeConfig {
     pub remove_gone_after: Option<Duration>,
     /// A worker that is away for so long is forgotten; `None`: never.
     pub forget_workers_after: Option<Duration>,
+    /// Failure detection times.
+    pub timeouts: ClusterTimeouts,
     /// What it was told of keeping finished work; the cluster remembers it.
     pub retention: prism_state::Retention,
     /// Whether sandboxes have their files in memory where the data directory can carry none.
@@ -95,6 +97,7 @@ impl NodeConfig {
             announce_mdns: false,
             remove_gone_after: Some(Duration::from_secs(24 * 3600)),
             forget_workers_after: None,
+            timeouts: ClusterTimeouts::default(),
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
             allow_plain: false,

@@ -102,10 +102,15 @@ impl Keeper {
         way: &Way,
     ) -> Result<Self, NodeError> {
         if let Some(etcd) = &config.etcd {
-            return Ok(Self::Etcd(OnEtcd::open(config, etcd, opening).await?));
+            let mut etcd = etcd.clone();
+            etcd.lease = config.timeouts.etcd_lease().unwrap_or(etcd.lease);
+            return Ok(Self::Etcd(OnEtcd::open(config, &etcd, opening).await?));
         }
         let mut settings = prism_raft::Config::new(config.data_dir.join("store"));
         settings.server = opening.number();
+        if let Some(timeout) = config.timeouts.election {
+            settings.election_timeout_ms = timeout.0;
+        }
         settings.bootstrap = opening.founds;
         settings.dial = Some(Arc::new(way.clone()));
         // Its lock keeps a second node out of the directory before anything else is touched.

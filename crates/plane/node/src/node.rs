@@ -314,10 +314,11 @@ async fn lead(
     let tend = store.tend(seats.clone(), way.clone(), stop_serving.clone());
     let (store, stop) = (store.clone(), stop_leading.clone());
     let outcast = store.outcast(seats.clone(), way, stop.clone());
+    let node_lease = config.timeouts.node_lease;
     let leading = tokio::spawn(async move {
         let _vital = Vital("the leader");
         tokio::select! {
-            ended = seat::lead(store, first, seat, stop) => ended,
+            ended = seat::lead(store, first, seat, node_lease, stop) => ended,
             taken_out = outcast => Err(taken_out),
         }
     });
@@ -374,6 +375,7 @@ pub(crate) fn open_worker(
     }
     settings.pressure_memory = config.pressure_threshold;
     settings.pressure_disk = config.pressure_disk;
+    settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
     settings.logs_total = LOGS_TOTAL;
     let mut opened = None;
     let worker = Worker::open(settings, files.clone(), |sink| {

@@ -27,6 +27,7 @@ pub(crate) async fn lead(
     keeper: Keeper,
     first: Option<(Control, Leader)>,
     seat: watch::Sender<Seat>,
+    node_lease: prism_types::Millis,
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
     let mut turns = keeper.turns();
@@ -40,7 +41,7 @@ pub(crate) async fn lead(
             },
         };
         seat.send_replace(Seat::Here(control));
-        let ended = leader.run(stop.clone()).await;
+        let ended = leader.with_node_lease(node_lease).run(stop.clone()).await;
         if let Err(why) = &ended {
             // Before it is seen that nobody leads: whoever asks is told why.
             keeper.lost(why);

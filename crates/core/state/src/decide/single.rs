@@ -1,11 +1,27 @@
 //! Single-instance jobs: a lost task is retried only after its node's lease has expired, by which time the node has
 //! killed it. The deadline is stored, and a new leader restarts the wait because clocks may differ.
 
-use prism_types::{JobId, LEASE_GRACE, LEASE_WAIT, Millis, Reason, StopCause, TaskState};
+use prism_types::{
+    JobId, LEASE, LEASE_GRACE, LEASE_WAIT, Millis, NodeId, Reason, StopCause, TaskState,
+};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
-use crate::{Cell, Reply};
+use crate::{Cell, Reply, State};
+
+impl State {
+    /// How long a node must be silent before it is marked offline, given the configured node lease.
+    ///
+    /// Nodes kill single-instance tasks by the fixed [`LEASE`], so a shorter setting does not apply to a node that has any.
+    pub fn offline_after(&self, node: NodeId, configured: Millis) -> Millis {
+        let ids = self.node(node).into_iter().flat_map(crate::Node::jobs);
+        let mut jobs = ids.filter_map(|id| self.jobs.get(id));
+        match jobs.any(|job| job.spec.single_instance) {
+            true => configured.max(LEASE),
+            false => configured,
+        }
+    }
+}
 
 /// What is known of a run that was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

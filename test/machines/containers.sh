@@ -80,7 +80,7 @@ verdict "the image listens at IPv6 where it has such an address" says 'ready: ht
 verdict "variables make the image a worker" says 'no token to join' -e PRISM_ROLE=worker -e PRISM_JOIN=127.0.0.1:4200 prism-checks:image
 verdict "the image runs as any account" says 'is ready' -u 10001 -e PRISM_ALLOW_PLAIN=1 prism-checks:image --name=any
 verdict "a script of one's own ends as the image's server" says 'ready: https://' prism-checks:image sh -c 'exec /usr/share/prism/container-entrypoint'
-verdict "behind an init, work ends with the container" says 'ends with this container' --init prism-checks:image
+verdict "behind an init, work ends with the container" says 'stops with this container' --init prism-checks:image
 install -d -m 1777 "$run/roots" && install -d -m 700 "$run/roots/server"
 verdict "data of another account is named as such" says 'chown -R 1000' -u 1000 -v "$run/roots:/var/lib/prism" prism-checks:image
 install -d -m 777 "$run/opened" "$run/opened/server" "$run/opened/server/supervisor"
@@ -144,7 +144,7 @@ verdict "tasks see what is mounted in the container later" timeout 120 docker ru
     mount -t tmpfs later /mnt; touch /mnt/there; prismctl run --isolation none -- ls /mnt/there'
 verdict "a job that is too large for the container is not sent to --local" timeout 120 docker run --rm --network none --memory 1g \
     --security-opt seccomp=unconfined prism-checks:image sh -ec 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
-    prismctl run --memory 2Gi -- true 2> /tmp/said || grep "has only" /tmp/said; grep "ask for less" /tmp/said'
+    prismctl run --memory 2Gi -- true 2> /tmp/said || grep "has only" /tmp/said; grep "request less" /tmp/said'
 verdict "a server offers the disk that has become free" timeout 120 docker run --rm --network none --security-opt seccomp=unconfined \
     --tmpfs /var/lib/prism:size=400m,exec prism-checks:image sh -ec 'head -c 200M /dev/zero > /var/lib/prism/large
     prismd --bootstrap --allow-plain --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
@@ -153,15 +153,15 @@ verdict "a command whose output waits for a full disk says so, and can be left" 
     --tmpfs /var/lib/prism:size=200m,exec prism-checks:image sh -ec 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
     prismctl sandbox create --name a --disk 10Mi; cat /dev/zero 2>&1 > /var/lib/prism/large | grep "No space left"
     prismctl sandbox exec a -- echo hello 2> /tmp/said & until grep "is full" /tmp/said; do sleep 0.2; done
-    kill $!; if wait $!; then exit 1; fi; grep "waits for room" /tmp/said'
+    kill $!; if wait $!; then exit 1; fi; grep "waiting for free" /tmp/said'
 verdict "what covers /proc is named where no flag helps" docker run --rm --network none --security-opt seccomp=unconfined \
     --security-opt systempaths=unconfined -v /proc/uptime:/proc/uptime:ro prism-checks:image sh -c 'prismctl doctor | grep "no flag.*/proc/uptime"'
 hardened > /dev/null 2>&1
 verdict "root that has lost its powers over ids is told which, and what of before it cannot read" \
-    grep 'neither read nor removed: give root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
+    grep 'cannot be read or removed: allow root .* --cap-add=SETUID' <(hardened --cap-drop ALL --cap-add SETFCAP 2> /dev/null)
 mv "$run/hardened" "$run/before" && cp -R --preserve=mode "$run/before" "$run/hardened"
 verdict "a copy of the data that has lost owners and attributes is told of" grep 'without its owners.*without its attributes' <(hardened 2> /dev/null)
-verdict "so is data of a server that had other powers" grep 'earlier server of this data lacked' \
+verdict "so is data of a server that had other powers" grep 'previous server using this data directory lacked' \
     <(hardened --cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined 2> /dev/null)
 
 verdict "a run in a task does not wait for the memory of the run above" docker run --rm --network none --memory 512m prism-checks:image \
@@ -202,10 +202,10 @@ verdict "root runs work from a folder of a large id" docker run --rm --network n
     prism-checks:image sh -ec 'prismctl run --disk 10Mi --file /etc/hostname -- true
     prismd --bootstrap --api=127.0.0.1:0 & for _ in $(seq 300); do prismctl info && break; sleep 0.2; done
     prismctl sandbox create --name box; prismctl sandbox snapshot box'
-verdict "among the processes of another container, work ends with this one" says 'ends with this container' --pid "container:$server" prism-checks:image
+verdict "among the processes of another container, work ends with this one" says 'stops with this container' --pid "container:$server" prism-checks:image
 verdict "a token may end with a line break" docker exec "$server" sh -c 'PRISM_TOKEN="$(cat /var/lib/prism/server/token)
 " prismctl info'
-verdict "a volume that another container uses is refused" says 'another container has it' --volumes-from "$server" prism-checks:image
+verdict "a volume that another container uses is refused" says 'another container is using it' --volumes-from "$server" prism-checks:image
 left=$(docker exec "$server" sh -c '(sleep 0.1 &); sleep 1; grep -l "^State:.Z" /proc/[0-9]*/status || true')
 docker stop --time 60 "$server" > /dev/null
 ended=$(docker inspect --format '{{.State.ExitCode}}' "$server")

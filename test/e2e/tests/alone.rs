@@ -25,7 +25,7 @@ fn ran_alone(place: &Place, why: &str) {
         .collect();
     assert_eq!(said.len(), 1, "{}", out.stderr);
     assert!(said[0].contains(why), "{}", said[0]);
-    assert!(said[0].ends_with("running here instead"), "{}", said[0]);
+    assert!(said[0].ends_with("running locally instead"), "{}", said[0]);
 }
 
 fn port(server: &Server) -> SocketAddr {
@@ -37,10 +37,10 @@ fn port(server: &Server) -> SocketAddr {
 fn a_dev_node_that_was_ended_or_killed_is_not_missed() {
     let mut server = Server::start();
     server.stop().expect(0);
-    ran_alone(&server.place, "is gone");
+    ran_alone(&server.place, "has stopped");
     server.restart();
     server.kill();
-    ran_alone(&server.place, "is gone");
+    ran_alone(&server.place, "has stopped");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn nor_is_one_whose_port_another_program_has() {
             let _ = stream.write_all(page.as_bytes());
         }
     });
-    ran_alone(&server.place, "another program has its port");
+    ran_alone(&server.place, "another program is using its port");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn nor_is_one_whose_port_another_node_has() {
     let address = port(&server);
     server.stop().expect(0);
     let _other = Server::start_with(&[&format!("--api={address}")]);
-    ran_alone(&server.place, "another one answers there");
+    ran_alone(&server.place, "another server is using its address");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn what_is_too_large_for_this_machine_is_refused_and_all_else_runs() {
         place.ctl(&["run", &place.write("one.yaml", text)])
     };
     let refused = job("{cpu: 4000}").expect(2).stderr;
-    assert!(refused.contains("each task asks for 4000 cpu"), "{refused}");
+    assert!(refused.contains("each task requests 4000 cpu"), "{refused}");
     job("{disk: 50Mi}").expect(0);
 }
 

@@ -139,7 +139,7 @@ fn two_new_ones_and_a_survivor_never_roll_the_survivor_back() {
     let running: Vec<Running> = new.iter().map(begun).collect();
     for server in &new {
         until("it to say what it waits for", || {
-            let silent = format!("127.0.0.1:{} was named and does not answer", ports[0]);
+            let silent = format!("127.0.0.1:{} is not responding", ports[0]);
             log_of(&server.place, &silent).then_some(())
         });
     }
@@ -147,7 +147,7 @@ fn two_new_ones_and_a_survivor_never_roll_the_survivor_back() {
     let survivor = begun(&servers[0]);
     for server in &new {
         until("it to hear of the cluster", || {
-            let heard = format!("there is cluster {id}");
+            let heard = format!("cluster {id} exists");
             log_of(&server.place, &heard).then_some(())
         });
         assert!(
@@ -178,7 +178,7 @@ fn servers_of_other_clusters_other_tokens_and_other_numbers_are_told_apart() {
         .expect_err("it founds nothing")
         .stderr;
     assert!(
-        said.contains(&cluster(&old)) && said.contains("is a server of cluster"),
+        said.contains(&cluster(&old)) && said.contains("already belongs to cluster"),
         "{said}"
     );
     assert!(!new.place.data().join("store").exists());
@@ -188,7 +188,7 @@ fn servers_of_other_clusters_other_tokens_and_other_numbers_are_told_apart() {
     let running = begun(&other);
     let waiting = begun(&new);
     until("the other token to show", || {
-        log_of(&new.place, "it has another common token").then_some(())
+        log_of(&new.place, "it has a different bootstrap token").then_some(())
     });
     drop(running);
     drop(other);
@@ -214,7 +214,7 @@ fn a_strict_server_starts_only_when_all_that_are_named_are_there() {
     let mut second = Server::started_in(place, &["--name=s2", &own, &token]);
     for (named, why) in [
         (nobody, "no connection to"),
-        (other, "it is of another cluster"),
+        (other, "it belongs to another cluster"),
     ] {
         let join = format!("--join={at},127.0.0.1:{named}");
         let refused = second.try_start(&[&join, "--strict-join"], &[]);
@@ -237,6 +237,6 @@ fn a_strict_server_starts_only_when_all_that_are_named_are_there() {
     let started = second.try_start(&[&join], &[]);
     assert!(started.is_ok(), "{started:?}");
     until("it to say who is not there", || {
-        log_of(&second.place, "going on without it").then_some(())
+        log_of(&second.place, "continuing without it").then_some(())
     });
 }

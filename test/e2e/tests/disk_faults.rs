@@ -130,7 +130,7 @@ fn a_failed_sync_ends_prismd_at_once_and_nothing_acknowledged_is_lost() {
             said.contains(words) && said.contains(&*log.to_string_lossy()),
             "{said}"
         );
-        assert!(said.contains("does not try again"), "{said}");
+        assert!(said.contains("the store is stopping"), "{said}");
         assert!(said.contains("prismctl explain PRISM-D004"), "{said}");
         assert_eq!(shim.given(), 1, "it was never tried again");
         shim.set("");

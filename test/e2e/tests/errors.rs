@@ -81,7 +81,7 @@ fn a_command_line_that_is_wrong() {
         place.ctl(&["job", "sumbit", "x"]),
         2,
         "error: unrecognized subcommand 'sumbit'; a similar subcommand exists: 'submit'; nothing was done\n  \
-         next: prismctl job [OPTIONS] <COMMAND>; more with prismctl job --help\n  \
+         next: prismctl job [OPTIONS] <COMMAND>; see prismctl job --help\n  \
          more: prismctl explain PRISM-C001",
     );
     golden(
@@ -136,8 +136,8 @@ fn a_server_that_is_not_there_or_is_none() {
         &place,
         place.ctl(&["info"]),
         4,
-        "error: no server is known to this command line\n  \
-         next: start one here with `prismd dev`, or name one with --api or `prismctl context add`\n  \
+        "error: no server is configured\n  \
+         next: start one here with `prismd dev`, or select one with --api or `prismctl context add`\n  \
          more: prismctl explain PRISM-C002",
     );
     golden(
@@ -145,7 +145,7 @@ fn a_server_that_is_not_there_or_is_none() {
         place.ctl(&["info", "--api", "http://127.0.0.1:9"]),
         4,
         "error: cannot reach the server at http://127.0.0.1:PORT: Connection refused; nothing was sent\n  \
-         next: start it again as it was started, such as `prismd --bootstrap`, or name another with --api or --context\n  \
+         next: restart the server, for example with `prismd --bootstrap`, or select another with --api or --context\n  \
          more: prismctl explain PRISM-C003",
     );
     let lost = peer(b"");
@@ -153,9 +153,9 @@ fn a_server_that_is_not_there_or_is_none() {
         &place,
         place.ctl(&["node", "cordon", "n1", "--timeout", "1s", "--api", &lost]),
         4,
-        "error: the connection to http://127.0.0.1:PORT was lost before the answer came (connection closed before \
-         message completed); whether it was carried out is not known\n  \
-         next: look first: prismctl events; a `job submit` may be repeated with --key KEY: it cannot run twice\n  \
+        "error: the connection to http://127.0.0.1:PORT was lost before the response arrived (connection closed before \
+         message completed); it is not known whether the request was applied\n  \
+         next: check with: prismctl events; a `job submit` is safe to repeat with --key KEY\n  \
          more: prismctl explain PRISM-C004",
     );
     let other = peer(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi");
@@ -163,9 +163,9 @@ fn a_server_that_is_not_there_or_is_none() {
         &place,
         place.ctl(&["info", "--api", &other]),
         2,
-        "error: http://127.0.0.1:PORT answered something that is not the prism API (its answer cannot be read: \
-         expected value at line 1 column 1); check the address of the context\n  \
-         next: see which address is used: prismctl context ls\n  \
+        "error: the response from http://127.0.0.1:PORT is not from the prism API (cannot parse the response: \
+         expected value at line 1 column 1); check the address in your context\n  \
+         next: check the address: prismctl context ls\n  \
          more: prismctl explain PRISM-C005",
     );
 }
@@ -203,7 +203,7 @@ fn what_a_server_refuses() {
         place,
         server.ctl(&["sandbox", "create", "--name", "taken"]),
         1,
-        "error: the name is taken by the living sandbox ID; delete it or use another; nothing was changed\n  \
+        "error: the name is taken by the active sandbox ID; delete it or use another; nothing was changed\n  \
          next: prismctl sandbox ls\n  more: prismctl explain PRISM-R003 (request ID)",
     );
     golden(
@@ -211,7 +211,7 @@ fn what_a_server_refuses() {
         server.ctl(&["sandbox", "exec", "taken", "--", "nosuch"]),
         127,
         "error: the command did not start: program not found: nosuch\n  \
-         next: see what is there: prismctl sandbox exec taken -- ls /usr/bin\n  \
+         next: list the available programs: prismctl sandbox exec taken -- ls /usr/bin\n  \
          more: prismctl explain PRISM-T005",
     );
     server.ctl(&["sandbox", "rm", "taken"]).expect(0);
@@ -226,14 +226,14 @@ fn what_a_server_refuses() {
         place,
         submit("b"),
         1,
-        "error: this idempotency key came with another request before; use a new key for a new request; nothing was changed\n  \
+        "error: this idempotency key was already used for a different request; use a new key for a new request; nothing was changed\n  \
          more: prismctl explain PRISM-R005 (request ID)",
     );
     golden(
         place,
         server.ctl(&["job", "cancel", "once"]),
         1,
-        "error: job ID is over (COMPLETED); it cannot be cancelled; nothing was changed\n  \
+        "error: job ID has finished (COMPLETED); it cannot be cancelled; nothing was changed\n  \
          next: prismctl job get once\n  more: prismctl explain PRISM-R004 (request ID)",
     );
 }
@@ -251,8 +251,8 @@ fn who_may_not() {
         place,
         with("wrong", &["job", "ls"]),
         1,
-        "error: the authorization header is not one `Bearer pt_<id>_<secret>`; get a token with `prismctl token create`\n  \
-         next: this is the token of PRISM_TOKEN, which counts above that of a context: unset it, or have an administrator make one with `prismctl token create NAME`\n  \
+        "error: expected one authorization header of the form `Bearer pt_<id>_<secret>`; get a token with `prismctl token create`\n  \
+         next: the token came from PRISM_TOKEN, which overrides the context: unset it, or ask an administrator to run `prismctl token create NAME`\n  \
          more: prismctl explain PRISM-A001 (request ID)",
     );
     let args = ["token", "create", "eye", "--role", "viewer"];
@@ -261,8 +261,8 @@ fn who_may_not() {
         place,
         with(token.trim(), &["node", "cordon", "n1"]),
         1,
-        "error: the token \"eye\" is a viewer's; this needs operator; nothing was changed\n  \
-         next: have an administrator make a token that may: prismctl token create NAME --role ROLE\n  \
+        "error: token \"eye\" has the viewer role; this request needs operator; nothing was changed\n  \
+         next: ask an administrator for a token with this permission: prismctl token create NAME --role ROLE\n  \
          more: prismctl explain PRISM-A002 (request ID)",
     );
 }
@@ -285,7 +285,7 @@ fn a_server_that_does_not_start() {
         dev(place, &["--data-dir", &data]),
         1,
         "error: DIR/data is in use by process PID; stop that process, or use another directory\n  \
-         next: prismctl info, or another directory: --data-dir DIR\n  \
+         next: run prismctl info, or use another directory: --data-dir DIR\n  \
          more: prismctl explain PRISM-D001",
     );
     golden(
@@ -293,7 +293,7 @@ fn a_server_that_does_not_start() {
         dev(place, &["--data-dir", "/proc/none"]),
         1,
         "error: cannot use the data directory /proc/none: No such file or directory; nothing was started; choose \
-         another with --data-dir\n  next: name a directory that this user may write: --data-dir DIR\n  \
+         another with --data-dir\n  next: choose a directory that this user can write to: --data-dir DIR\n  \
          more: prismctl explain PRISM-D002",
     );
     golden(
@@ -304,7 +304,7 @@ fn a_server_that_does_not_start() {
         ),
         1,
         "error: cannot listen on 127.0.0.1:PORT: Address already in use; nothing was started; choose another \
-         address with --api\n  next: take a free port: --api 127.0.0.1:PORT, or `api` in the settings file\n  more: prismctl explain PRISM-D006",
+         address with --api\n  next: use a free port: --api 127.0.0.1:PORT, or `api` in the configuration file\n  more: prismctl explain PRISM-D006",
     );
 }
 
@@ -336,7 +336,7 @@ fn data_that_is_damaged_or_newer() {
             &["--api=127.0.0.1:0", "--data-dir", &data.to_string_lossy()],
         ),
         1,
-        "error: DIR/data/store/format says format 9, but this version reads up to 1; use the version that wrote it\n  \
+        "error: DIR/data/store/format has format 9, but this version reads up to 1; use the version that wrote it\n  \
          next: start the version of prismd that wrote it, or a newer one\n  more: prismctl explain PRISM-D005",
     );
     fs::write(&format, right).expect("our own file");
@@ -364,7 +364,10 @@ fn a_disk_that_takes_no_more() {
         said.contains("error: cannot write DIR/data/store/"),
         "{said}"
     );
-    assert!(said.contains(": File too large; the store stops"), "{said}");
+    assert!(
+        said.contains(": File too large; the store is stopping"),
+        "{said}"
+    );
     assert!(
         said.ends_with("more: prismctl explain PRISM-D004\n"),
         "{said}"
@@ -450,7 +453,7 @@ fn the_last_words_on_standard_output_are_told_as_what_was_said() {
     server.finished(&id);
     let task = format!("{id}.0");
     let why = server.ctl(&["explain", &task]).expect(0).stdout;
-    assert!(why.contains("last said"), "{why}");
+    assert!(why.contains("last output"), "{why}");
     assert!(why.contains("    two") && !why.contains("stderr"), "{why}");
 }
 

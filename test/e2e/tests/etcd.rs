@@ -176,12 +176,20 @@ fn a_leader_that_stops_hands_over_at_once_and_one_that_was_taken_out_leads_no_mo
         leader(&first).filter(|l| l == "s2")
     });
     let out = first.ctl(&["peer", "rm", "s2"]).expect(0);
-    assert!(out.stderr.contains("taken out"), "{}", out.stderr);
+    assert!(
+        out.stderr.contains("removed from the cluster"),
+        "{}",
+        out.stderr
+    );
     until("the other to lead", || leader(&first).filter(|l| l == "s1"));
     assert_eq!(peers(&first).len(), 1);
     second.kill();
     let said = refused(&mut second);
-    says(&said, "PRISM-D005", &["server s2", "was taken out"]);
+    says(
+        &said,
+        "PRISM-D005",
+        &["server s2", "was removed from cluster"],
+    );
     first.place.assert_no_panic();
 }
 
@@ -213,7 +221,7 @@ fn an_etcd_that_is_away_costs_time_and_no_work() {
                 .filter(|a| a.status == 503)?
                 .json();
             let text = body["message"].as_str()?.to_owned();
-            (text.contains("etcd") && text.contains("cannot be used now")).then_some(body)
+            (text.contains("etcd") && text.contains("is unavailable")).then_some(body)
         });
         assert_eq!(body["outcome"], "not_applied", "{body}");
         assert_eq!(body["retryable"], true, "{body} after {}", said.text());
@@ -329,7 +337,7 @@ fn an_etcd_with_certificates_and_users_is_reached_by_the_configuration_file() {
     says(
         &said,
         "PRISM-E001",
-        &["permission denied", "beneath the prefix"],
+        &["permission denied", "the whole prefix"],
     );
     let guessed = place.write("wrong", "a-guess");
     let wrong = place.write("wrong.toml", config("/team/", &guessed));
@@ -339,7 +347,7 @@ fn an_etcd_with_certificates_and_users_is_reached_by_the_configuration_file() {
     says(
         &said,
         "PRISM-E001",
-        &["etcd refused", "check user and password"],
+        &["etcd refused", "check the user and password"],
     );
     assert!(!said.stderr.contains("a-guess"), "{}", said.stderr);
     // The environment goes before the file.
@@ -379,21 +387,21 @@ fn joins_where_the_others_are(etcd: &Etcd, first: &Server) {
     let mut second = Server::started_as(&["--name=s2", &join, LOOPBACK]);
     let file = format!("--token-file={}", second.place.write("token", token));
     let said = second.try_start(&[&file], &[]).expect_err("no etcd");
-    says(&said, "PRISM-R003", &["start it with --store=etcd"]);
+    says(
+        &said,
+        "PRISM-R003",
+        &["start this server with --store=etcd"],
+    );
     let at = endpoints(etcd);
     let more = [file.as_str(), "--store=etcd", &at];
     let elsewhere = [&more[..], &["--etcd-prefix=/two/"]].concat();
     let said = second.try_start(&elsewhere, &[]).expect_err("not there");
-    says(
-        &said,
-        "PRISM-D005",
-        &["beneath /two/", "no state of a cluster"],
-    );
+    says(&said, "PRISM-D005", &["prefix /two/", "no cluster state"]);
     let right = [&more[1..], &["--etcd-prefix=/one/"]].concat();
     second.try_start(&right, &[]).expect("it has joined");
     second.stop();
     let said = second.try_start(&elsewhere[1..], &[]).expect_err("moved");
-    says(&said, "PRISM-D005", &["beneath /one/", "prefix /two/"]);
+    says(&said, "PRISM-D005", &["prefix /one/", "prefix /two/"]);
     let said = second.try_start(&[], &[]).expect_err("the other store");
     says(&said, "PRISM-D005", &["without --store=etcd", "backup"]);
 }
@@ -405,7 +413,7 @@ fn keeps_what_it_had(at: &str) {
     own.stop();
     let said = own.try_start(&["--store=etcd", at], &[]);
     let said = said.expect_err("the other store");
-    says(&said, "PRISM-D005", &["keeps its state itself", "backup"]);
+    says(&said, "PRISM-D005", &["stores its state locally", "backup"]);
     own.restart();
     own.stop();
 }
@@ -475,7 +483,7 @@ fn what_is_anothers_is_refused_by_name() {
     says(
         &said,
         "PRISM-D005",
-        &["beneath /one/", "--join", "--token-file"],
+        &["prefix /one/", "--join", "--token-file"],
     );
     drop(cluster);
     joins_where_the_others_are(&etcd, &first);
@@ -489,14 +497,14 @@ fn what_is_anothers_is_refused_by_name() {
     says(
         &said,
         "PRISM-D005",
-        &["beneath /one/", "restored from its backup"],
+        &["prefix /one/", "restore etcd from a backup"],
     );
     etcd.ctl(&["put", "/one/keys/meta", "text of others"]);
     let said = refused(&mut first);
     says(
         &said,
         "PRISM-D005",
-        &["/one/keys/meta", "does not hold what Prism writes"],
+        &["/one/keys/meta", "contains unexpected data"],
     );
     let [port] = free_ports();
     let nowhere = format!("http://127.0.0.1:{port}");

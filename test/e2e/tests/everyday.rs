@@ -92,7 +92,7 @@ fn why_a_task_failed_is_told_wherever_one_looks() {
     ] {
         let told = server.ctl(look).expect(0).stdout;
         assert!(told.contains("ValueError: bad"), "{look:?}: {told}");
-        let reason = told.split("last said").next().unwrap_or_default();
+        let reason = told.split("last output").next().unwrap_or_default();
         assert!(!reason.contains("Traceback"), "{look:?}: {told}");
     }
     let wrong = server.ctl(&["events", "--subject", "bed"]).expect(1);

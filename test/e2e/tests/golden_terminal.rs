@@ -210,7 +210,7 @@ fn a_watched_list_is_drawn_again_until_it_is_interrupted() {
     ];
     let output = on_terminal(&server.place, 80, &steps, &args).expect(130);
     assert!(
-        bare(&output.stdout).contains("no longer waiting; the job goes on: prismctl job wait "),
+        bare(&output.stdout).contains("no longer waiting; the job continues: prismctl job wait "),
         "{}",
         output.stdout
     );

@@ -75,12 +75,12 @@ fn servers_see_each_other_fail_and_come_back() {
         let said = peer(&first, "s2")?;
         said["stays"]
             .as_str()?
-            .contains("let another join first")
+            .contains("let another server join first")
             .then_some(())
     });
     let listed = first.ctl(&["peer", "ls"]).expect(0).stdout;
     assert!(
-        listed.contains("failed") && listed.contains("without it"),
+        listed.contains("failed") && listed.contains("removing it would leave"),
         "{listed}"
     );
     until("that to be an event", || {
@@ -153,7 +153,7 @@ fn keys_are_replaced_while_servers_work_and_no_step_leaves_one_behind() {
         rings(&first)
     );
     let refused = first.ctl(&["peer", "key", "remove", &old]).expect(1).stderr;
-    assert!(refused.contains("seals"), "{refused}");
+    assert!(refused.contains("primary encryption key"), "{refused}");
     // One that does not answer holds the next step up.
     third.kill();
     until("it to be missed", || {
@@ -208,7 +208,7 @@ fn a_server_that_is_long_gone_is_taken_out_only_while_the_rest_stays_safe() {
     // Of three, two stay: the next loss would be the end, so it is not taken out however long it is gone.
     until("why it stays", || {
         let said = peer(&first, "s3")?["stays"].as_str()?.to_owned();
-        said.contains("let another join first").then_some(())
+        said.contains("let another server join first").then_some(())
     });
     assert_eq!(peers(&first).len(), 3);
     let fourth = joined(&first, "s4", &rule);

@@ -9,10 +9,10 @@ const CASES: &[(&str, &str, &str)] = &[
     ("list.yaml", "- a\n- b\n", "expected a table"),
     ("words.yaml", "just words", "expected a table"),
     ("two.yaml", "job: a\n---\njob: b\n", "second document"),
-    ("open.yaml", "job: [a\n", "not YAML"),
+    ("open.yaml", "job: [a\n", "invalid YAML"),
     ("tab.yaml", "job: a\n\tarray: 2\n", "tab"),
     ("tag.yaml", "job: !ruby/object:Gem a\n", "tags"),
-    ("alias.yaml", "job: *nothing\n", "not YAML"),
+    ("alias.yaml", "job: *nothing\n", "invalid YAML"),
     ("self.yaml", "job: &a [*a]\n", "1:"),
     ("twice.yaml", "job: a\njob: b\n", "given twice"),
     ("noun.yaml", "jbo: a\ncommand: [x]\n", "job"),
@@ -471,7 +471,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "big.toml:",
     ),
     ("table.toml", "job = \"a\"\n[job]\nx = 1\n", "table.toml:"),
-    ("broken.toml", "job = \"a\"\narray = \n", "not TOML"),
+    ("broken.toml", "job = \"a\"\narray = \n", "invalid TOML"),
 ];
 
 /// Contents that are long, deep, or no text.

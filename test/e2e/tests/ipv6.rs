@@ -146,11 +146,15 @@ fn servers_that_advertise_ipv4_and_ipv6_are_one_cluster() {
     assert!(addresses["s3"].starts_with("[::1]:"), "{addresses:?}");
     // Each says where it is, and why there.
     assert!(
-        second.log().contains("as --advertise says"),
+        second.log().contains("set by --advertise"),
         "{}",
         second.log()
     );
-    assert!(third.log().contains("it listens there"), "{}", third.log());
+    assert!(
+        third.log().contains("it is the listen address"),
+        "{}",
+        third.log()
+    );
     let mut servers = BTreeMap::from([("s1", first), ("s2", second), ("s3", third)]);
     // It was told of one address of one server, and learns of the others.
     let mut machine = Worker::new("w1");

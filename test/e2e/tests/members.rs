@@ -177,7 +177,7 @@ fn one_that_is_kept_out_goes_and_comes_again_when_allowed() {
     server.ctl(&["ca", "allow", "w1"]).expect(0);
     until("it to come again", || connected(&server).then_some(()));
     let said = server.ctl(&["ca", "allow", "w1"]).expect(1).stderr;
-    assert!(said.contains("is not kept out"), "{said}");
+    assert!(said.contains("is not blocked"), "{said}");
     for (bad, code) in [
         (&["ca", "deny", "nobody"][..], 1),
         (&["ca", "deny", "--certificate", "12"], 2),
@@ -208,15 +208,18 @@ fn who_may_not_join_is_told_why_and_what_to_do() {
     let said = refused(&mut second, &at, &text, 1);
     assert!(said.contains("is used up"), "{said}");
     assert!(
-        said.contains("next: on a server: prismctl server join-token"),
+        said.contains("next: on a server, run: prismctl server join-token"),
         "{said}"
     );
     let (text, _) = token(&server, &["--name=w9"]);
     let said = refused(&mut second, &at, &text, 1);
-    assert!(said.contains("for node w9, and this is w2"), "{said}");
+    assert!(said.contains("for node w9, but this node is w2"), "{said}");
     let (text, _) = token(&server, &["--from=10.0.0.0/8"]);
     let said = refused(&mut second, &at, &text, 1);
-    assert!(said.contains("not for address 127.0.0.1"), "{said}");
+    assert!(
+        said.contains("cannot be used from address 127.0.0.1"),
+        "{said}"
+    );
     let (text, _) = token(&server, &["--uses=5"]);
     let said = refused(&mut same, &at, &text, 1);
     assert!(said.contains("the name w1 belongs to node"), "{said}");
@@ -224,14 +227,14 @@ fn who_may_not_join_is_told_why_and_what_to_do() {
     cut.pop();
     let said = refused(&mut second, &at, &cut, 2);
     assert!(
-        said.contains("--token-file") && said.contains("cut or changed"),
+        said.contains("--token-file") && said.contains("truncated or altered"),
         "{said}"
     );
     // A server of another cluster is told nothing.
     let other = Server::start_with(&[LOOPBACK]);
     let (_, elsewhere) = token(&other, &[]);
     let said = refused(&mut second, &elsewhere, &text, 1);
-    assert!(said.contains("is not to be trusted"), "{said}");
+    assert!(said.contains("is not trusted"), "{said}");
     // Revoked, and listed no more.
     let listed = server
         .ctl(&["server", "join-token", "--ls"])
@@ -248,7 +251,7 @@ fn who_may_not_join_is_told_why_and_what_to_do() {
         .ctl(&["server", "join-token", "--revoke", &id])
         .expect(0);
     let said = refused(&mut second, &at, &text, 1);
-    assert!(said.contains("no such join token"), "{said}");
+    assert!(said.contains("join token is unknown"), "{said}");
     // Nobody but an administrator makes one.
     let eye = server.ctl(&["token", "create", "eye", "--role", "operator"]);
     let eye = eye.expect(0).stdout;
@@ -283,16 +286,19 @@ fn command_lines_that_make_no_sense_start_nothing() {
     );
     try_it(
         &["--role=worker", "--join=h:1", "--bootstrap"],
-        "neither `dev` nor --bootstrap",
+        "cannot be used with `dev` or --bootstrap",
     );
     try_it(
         &["dev", "--role=worker", "--join=h:1"],
-        "neither `dev` nor --bootstrap",
+        "cannot be used with `dev` or --bootstrap",
     );
-    try_it(&["dev", "--join=h:1"], "neither `dev` nor --bootstrap");
+    try_it(
+        &["dev", "--join=h:1"],
+        "cannot be used with `dev` or --bootstrap",
+    );
     try_it(
         &["--bootstrap", "--join=h:1"],
-        "neither `dev` nor --bootstrap",
+        "cannot be used with `dev` or --bootstrap",
     );
     try_it(&["dev", "--serf=here"], "is not an address");
     let data = place.data();
@@ -334,7 +340,7 @@ fn a_machine_is_emptied_and_its_work_runs_elsewhere() {
         .expect(1);
     let said = server.ctl(&drain).expect(0).stderr;
     assert!(
-        said.contains("3 tasks and 1 sandboxes are left") && said.contains("w1 is empty"),
+        said.contains("3 tasks and 1 sandboxes are left") && said.contains("w1 is drained"),
         "{said}"
     );
     let view = server.finished(&job);

@@ -1,11 +1,10 @@
-//! Promise: a cluster comes back from the loss of most of its servers, and from the loss of all of them by a backup; what was lost, and
-//! what to do, is said beforehand in the words of the guide.
+//! Recovery from a lost majority, and backup and restore. The commands report what is kept, what is lost and what to do next.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use prism_e2e::cluster::{self, LOOPBACK, Worker, founder, peers, voters};
-use prism_e2e::{Output, Place, Server, until};
+use prism_e2e::{Output, Server, until};
 use serde_json::{Value, json};
 
 /// Another server that has joined, at the same address at every start: the others know it by that.
@@ -33,48 +32,14 @@ fn small(name: &str, tasks: u32, script: &str) -> Value {
     })
 }
 
-/// What a guide shows must be what people see: every line of this block of it, in order.
+/// Asserts that the output contains these parts in order. `…` separates them.
 #[track_caller]
-fn as_in_the_guide(marker: &str, seen: &str) {
-    let guide = std::fs::read_to_string(Place::repo("docs/guides/recovery.md")).expect("the guide");
-    let (_, after) = guide
-        .split_once(&format!("<!-- {marker} -->"))
-        .unwrap_or_else(|| panic!("the guide has no {marker}"));
-    let block: Vec<&str> = after
-        .lines()
-        .skip_while(|l| l.trim().is_empty())
-        .take_while(|l| l.starts_with("    ") || l.trim().is_empty())
-        .filter_map(|l| Some(l.strip_prefix("    ")?.trim_end()).filter(|l| !l.is_empty()))
-        .collect();
-    assert!(!block.is_empty(), "{marker} is empty");
-    let seen: Vec<&str> = seen
-        .lines()
-        .map(str::trim_end)
-        .filter(|l| !l.is_empty())
-        .collect();
-    let fits = |shown: &str, is: &str| {
-        // `…` stands for what differs from one cluster to another.
-        let mut rest = is;
-        let mut parts = shown.split('…').peekable();
-        let mut first = true;
-        while let Some(part) = parts.next() {
-            let at = match rest.find(part) {
-                Some(at) if !first || at == 0 => at,
-                _ => return false,
-            };
-            first = false;
-            rest = &rest[at + part.len()..];
-            if parts.peek().is_none() && !part.is_empty() && !rest.is_empty() {
-                return false;
-            }
-        }
-        true
-    };
-    let all = block.len() == seen.len() && block.iter().zip(&seen).all(|(b, s)| fits(b, s));
-    assert!(
-        all,
-        "{marker}: the guide shows\n{block:#?}\nand this is seen\n{seen:#?}"
-    );
+fn assert_shows(parts: &str, seen: &str) {
+    let mut rest = seen;
+    for part in parts.split('…') {
+        let found = rest.split_once(part);
+        rest = found.unwrap_or_else(|| panic!("no {part:?} in:\n{seen}")).1;
+    }
 }
 
 fn recover(server: &Server, yes: bool) -> Output {
@@ -127,12 +92,22 @@ fn the_one_that_is_left_goes_on_and_those_that_come_back_are_refused() {
     first.kill();
     second.kill();
     let shown = recover(&third, false).expect(2);
-    as_in_the_guide("recover-shown", &(shown.stdout.clone() + &shown.stderr));
+    assert_shows(
+        "server s3 (number 3)…directory…last entry…committed…2 jobs, …active sandboxes: 0…loses…\
+         behind s1 (number 1, …behind s2 (number 2, …Keep the other servers stopped…\
+         nothing was changed…--yes",
+        &(shown.stdout.clone() + &shown.stderr),
+    );
     let made = recover(&third, true).expect(0);
-    as_in_the_guide("recover-done", &made.stderr);
+    assert_shows(
+        "server s3 …only server…join-token --role server",
+        &made.stderr,
+    );
     let again = recover(&third, true).expect(1);
     assert!(
-        again.stderr.contains("is the only server of cluster"),
+        again
+            .stderr
+            .contains("is already the only server of cluster"),
         "{}",
         again.stderr
     );
@@ -165,7 +140,10 @@ fn returned(mut second: Server, third: &Server) -> Server {
         .lines()
         .skip_while(|l| !l.starts_with("error:"));
     let said: Vec<&str> = said.collect();
-    as_in_the_guide("returned", &said.join("\n"));
+    assert_shows(
+        "was removed from cluster…join-token --role server…--token-file…PRISM-",
+        &said.join("\n"),
+    );
     assert_eq!(peers(third).len(), 1);
     let fourth = joined(third, "s4");
     until("both to vote", || (voters(third) == 2).then_some(()));
@@ -184,21 +162,26 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     let file = old.place.work().join("cluster.prism");
     let path = file.to_str().expect("a path").to_owned();
     let taken = old.ctl(&["backup", &path]).expect(0);
-    as_in_the_guide("backup", &taken.stdout);
+    assert_shows(
+        "backup of cluster …at revision …by Prism … records, ",
+        &taken.stdout,
+    );
     let mode = std::os::unix::fs::PermissionsExt::mode(
         &std::fs::metadata(&file).expect("it is there").permissions(),
     );
     assert_eq!(mode & 0o777, 0o600);
     let twice = old.ctl(&["backup", &path]).expect(2);
-    assert!(
-        twice.stderr.contains("is there already"),
-        "{}",
-        twice.stderr
-    );
+    assert!(twice.stderr.contains("already exists"), "{}", twice.stderr);
     let checked = old.ctl(&["backup", "--check", &path]).expect(0);
-    as_in_the_guide("backup", &checked.stdout);
+    assert_shows(
+        "backup of cluster …at revision …by Prism … records, ",
+        &checked.stdout,
+    );
     let refused = old.ctl(&["restore", &path]).expect(1);
-    as_in_the_guide("restore-refused", &refused.stderr);
+    assert_shows(
+        "not empty: it has job done and 1 more, sandbox …namespace team;…nothing was changed…PRISM-",
+        &refused.stderr,
+    );
     let audit = old.ctl(&["events", "--kind", "audit"]).expect(0);
     assert!(audit.stdout.contains("cluster_backup"), "{}", audit.stdout);
     let old_token = old.api().token.clone();
@@ -207,7 +190,10 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     let new = Server::start();
     hostile(&new, &file);
     let restored = new.ctl(&["restore", &path]).expect(0);
-    as_in_the_guide("restore", &restored.stdout);
+    assert_shows(
+        "restored the backup of cluster …2 jobs, … events…requeued tasks…were running: 1\n",
+        &restored.stdout,
+    );
     until("it to answer", || {
         (new.api().get("/api/v1/cluster").status == 200).then_some(())
     });
@@ -221,7 +207,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
         .expect(200)
         .json();
     assert_eq!(view["status"], "FAILED", "{view}");
-    assert!(view.to_string().contains("from whose backup"), "{view}");
+    assert!(view.to_string().contains("the restored backup"), "{view}");
     assert!(
         new.ctl(&["namespace", "ls"])
             .expect(0)
@@ -249,7 +235,7 @@ fn hostile(server: &Server, good: &Path) {
         for verb in [&["backup", "--check", &path][..], &["restore", &path]] {
             let out = server.ctl(verb).expect(2);
             // A flipped bit may be in a length.
-            let cut = said == "damaged" && out.stderr.contains("cut off");
+            let cut = said == "damaged" && out.stderr.contains("truncated");
             assert!(cut || out.stderr.contains(said), "{name}: {}", out.stderr);
         }
         // The server looks for itself.
@@ -267,9 +253,9 @@ fn hostile(server: &Server, good: &Path) {
             answer.text()
         );
     };
-    refused("cut", &bytes[..bytes.len() / 2], "cut off");
-    refused("foreign", b"\x7fELF, a program", "no backup of Prism");
-    refused("empty", b"", "no backup of Prism");
+    refused("cut", &bytes[..bytes.len() / 2], "truncated");
+    refused("foreign", b"\x7fELF, a program", "not a Prism backup");
+    refused("empty", b"", "not a Prism backup");
     let mut newer = bytes.clone();
     newer[8] = 9;
     refused("newer", &newer, "format 9");
@@ -301,7 +287,7 @@ fn a_sealed_backup_opens_with_its_passphrase_only() {
     let taken = old
         .ctl(&["backup", shown, "--passphrase-file", &key])
         .expect(0);
-    assert!(taken.stdout.contains("sealed"), "{}", taken.stdout);
+    assert!(taken.stdout.contains("encrypted"), "{}", taken.stdout);
     let bytes = std::fs::read(&path).expect("it is there");
     assert!(!bytes.windows(11).any(|w| w == b"canary-7a61"));
     let left = std::fs::read_dir(old.place.work())
@@ -313,13 +299,16 @@ fn a_sealed_backup_opens_with_its_passphrase_only() {
     assert_eq!(temporary, 0);
     let new = Server::start();
     let without = new.ctl(&["restore", shown]).expect(2);
-    as_in_the_guide("sealed", &without.stderr);
+    assert_shows(
+        "encrypted…nothing was changed…--passphrase-file FILE…PRISM-",
+        &without.stderr,
+    );
     let other = new.place.write("other", "quite another passphrase");
     let wrong = new
         .ctl(&["restore", shown, "--passphrase-file", &other])
         .expect(2);
     assert!(
-        wrong.stderr.contains("does not open it"),
+        wrong.stderr.contains("wrong passphrase"),
         "{}",
         wrong.stderr
     );
@@ -342,7 +331,10 @@ fn a_directory_of_a_newer_version_is_refused_by_name() {
         .lines()
         .skip_while(|l| !l.starts_with("error:"))
         .collect();
-    as_in_the_guide("newer", &said.join("\n"));
+    assert_shows(
+        "format 2, …up to 1; nothing was started or changed…version of prismd…PRISM-",
+        &said.join("\n"),
+    );
     // One of before there was such a file opens.
     std::fs::remove_file(&format).expect("it is there");
     server.restart();

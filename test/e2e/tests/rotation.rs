@@ -113,11 +113,7 @@ fn the_root_is_changed_under_load_with_a_member_away_and_a_server_killed() {
     let mut late = Worker::new("w4");
     late.launch(&at, Some(&after), &[ROOM]);
     let ended = late.take().wait(Duration::from_secs(60)).expect(1);
-    assert!(
-        ended.stderr.contains("is not to be trusted"),
-        "{}",
-        ended.stderr
-    );
+    assert!(ended.stderr.contains("is not trusted"), "{}", ended.stderr);
     // The new one does.
     let (fresh, _) = token(&first, &[]);
     late.join(&first, &at, &fresh, &[ROOM]);

@@ -141,7 +141,11 @@ fn servers_leave_in_order_and_a_directory_that_lost_its_store_takes_no_part() {
         leader(any(&servers)).filter(|l| l != "s1")
     });
     let out = any(&servers).ctl(&["peer", "rm", "s1"]).expect(0);
-    assert!(out.stderr.contains("taken out"), "{}", out.stderr);
+    assert!(
+        out.stderr.contains("removed from the cluster"),
+        "{}",
+        out.stderr
+    );
     until("it to be gone", || {
         (peers(any(&servers)).len() == 2).then_some(())
     });
@@ -159,6 +163,6 @@ fn servers_leave_in_order_and_a_directory_that_lost_its_store_takes_no_part() {
         .try_start(&[], &[])
         .expect_err("it takes no part")
         .stderr;
-    assert!(said.contains("its store is gone"), "{said}");
+    assert!(said.contains("its store is missing"), "{said}");
     assert!(said.contains("prismctl peer rm"), "{said}");
 }

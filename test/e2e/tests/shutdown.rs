@@ -150,15 +150,21 @@ fn work_of_a_stopped_server_is_ended_where_its_data_is() {
     let refused = end(&server, &data).expect(1).stderr;
     assert!(refused.contains("is running"), "{refused}");
     let refused = end(&server, &data.join("none")).expect(1).stderr;
-    assert!(refused.contains("has no data of a server"), "{refused}");
+    assert!(
+        refused.contains("is not the data directory of a server"),
+        "{refused}"
+    );
     let above = server.place.path().join("above");
     std::fs::create_dir(&above).expect("it is new");
     std::os::unix::fs::symlink(&data, above.join("server")).expect("it is new");
     let refused = end(&server, &above).expect(2).stderr;
-    assert!(refused.contains("was that meant"), "{refused}");
+    assert!(
+        refused.contains("choose the intended directory"),
+        "{refused}"
+    );
     server.stop().expect(0);
     let ended = end(&server, &data).expect(0).stdout;
-    assert_eq!(ended, "ended what ran here: 1\n");
+    assert_eq!(ended, "tasks and sandboxes stopped: 1\n");
 }
 
 /// What `prismctl run` keeps beside it has nothing to end, and is no reason to say that nothing runs.

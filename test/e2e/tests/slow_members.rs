@@ -54,7 +54,7 @@ fn who_has_fallen_silent_is_named_and_not_waited_for() {
     let (said, took) = refused(&server, "/api/v1/sandboxes/box/files?path=/work&list=true");
     let message = said["message"].as_str().expect("a text");
     assert!(
-        took < REFUSED && message.contains("node far has said nothing for"),
+        took < REFUSED && message.contains("node far has not responded for"),
         "{took:?} {said}"
     );
     // From then on nobody waits at all.

@@ -88,7 +88,7 @@ fn whoever_has_only_the_program_begins_with_an_example() {
     let ran = place.ctl(&next).expect(0).stdout;
     assert!(ran.contains("hello from task 7 of 8"), "{ran}");
     let again = place.ctl(&["example", "hello-job"]).expect(2).stderr;
-    assert!(again.contains("is here already"), "{again}");
+    assert!(again.contains("already exists"), "{again}");
 }
 
 #[test]

@@ -360,7 +360,8 @@ fn on_ipv6_too_and_a_server_that_is_not_meant_gets_nothing() {
     site.with(&env, &lab).expect(0);
     let refused = site.ctl(&["--context", "lab", "info"]).expect(4);
     for part in [
-        "is not the one that is meant: its key does not match the pin (got ",
+        "cannot verify the server at",
+        ": its key does not match the pin (got ",
         &format!("want {wrong}"),
         "nothing was sent to it; possible interception",
         "prismctl explain PRISM-C009",
@@ -473,7 +474,7 @@ fn a_certificate_stands_for_a_token_and_ends_with_it() {
     assert!(began.elapsed() < Duration::from_secs(20));
     let gone = ada(&["info"]).expect(1);
     assert!(
-        gone.stderr.contains("stands for no token"),
+        gone.stderr.contains("matches no known token"),
         "{}",
         gone.stderr
     );
@@ -509,10 +510,7 @@ fn on_loopback_nothing_changes_unless_it_is_told_so() {
     let place = Place::new();
     let data = format!("--data-dir={}", place.data().display());
     for (api, says) in [
-        (
-            "http://0.0.0.0:0",
-            "off loopback the API is served with TLS only",
-        ),
+        ("http://0.0.0.0:0", "the API requires TLS"),
         ("ftp://127.0.0.1:0", "is not an address"),
         ("0.0.0.0", "is not an address"),
         ("https://", "is not an address"),
@@ -523,7 +521,11 @@ fn on_loopback_nothing_changes_unless_it_is_told_so() {
     }
     let half = place.start("prismd", &["--bootstrap", "--tls-cert", "x", &data]);
     let half = half.wait(Duration::from_secs(30)).expect(2);
-    assert!(half.stderr.contains("go together"), "{}", half.stderr);
+    assert!(
+        half.stderr.contains("must be set together"),
+        "{}",
+        half.stderr
+    );
     let gone = place.start(
         "prismd",
         &[
@@ -538,8 +540,7 @@ fn on_loopback_nothing_changes_unless_it_is_told_so() {
     );
     let gone = gone.wait(Duration::from_secs(30)).expect(1);
     assert!(
-        gone.stderr
-            .contains("the certificate of the API cannot be used"),
+        gone.stderr.contains("cannot use the API certificate"),
         "{}",
         gone.stderr
     );
@@ -679,7 +680,7 @@ fn files_of_somebody_else_are_shown_and_read_again_when_they_change() {
         let count = || {
             running
                 .stderr()
-                .matches("is not good; the one before is shown")
+                .matches("still serving the previous one")
                 .count()
         };
         let before = count();

@@ -70,8 +70,8 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     flags.push(LOOPBACK.to_owned());
     // Away at the very begin: nothing is founded, and the next start begins anew.
     vault.away();
-    let ended = start(&mut first, &flags).expect_err("Vault is away");
-    for says in ["PRISM-E002", "Vault is away", "vault status"] {
+    let ended = start(&mut first, &flags).expect_err("Vault is unavailable");
+    for says in ["PRISM-E002", "Vault is unavailable", "vault status"] {
         assert!(ended.stderr.contains(says), "{}", ended.stderr);
     }
     vault.back();
@@ -101,7 +101,7 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     for says in [
         "PRISM-E002",
         "permission denied",
-        "the token is not used up",
+        "the token was not consumed",
     ] {
         assert!(ended.stderr.contains(says), "{}", ended.stderr);
     }
@@ -126,7 +126,7 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     vault.away();
     let began = Instant::now();
     until_within(Duration::from_secs(60), "the log to say so", || {
-        first.log().contains("Vault is away").then_some(())
+        first.log().contains("Vault is unavailable").then_some(())
     });
     works(&first);
     vault.back();
@@ -143,7 +143,10 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     // Something that is no Vault answers: nothing of it is taken.
     vault.behave(Manner::WrongKey);
     until_within(Duration::from_secs(60), "the log to say so", || {
-        first.log().contains("another key").then_some(())
+        first
+            .log()
+            .contains("public key does not match")
+            .then_some(())
     });
     vault.behave(Manner::Well);
 
@@ -160,7 +163,7 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
         finish.stderr
     );
     let human = first.ctl(&["ca", "status"]).expect(0).stdout;
-    assert!(human.contains("until nobody is missing"), "{human}");
+    assert!(human.contains("until all members have switched"), "{human}");
     // As long as a certificate lives: then all have renewed, and trust both.
     std::thread::sleep(rest);
     assert!(healthy(&first, "w1"));
@@ -183,7 +186,7 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     let request = ["ca", "issue", "ada", "--role", "viewer"];
     let refused = first.ctl(&request);
     assert!(
-        refused.stderr.contains("make a token instead"),
+        refused.stderr.contains("use a token instead"),
         "{}",
         refused.stderr
     );
@@ -192,7 +195,7 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     let serf = [format!("--serf={at}")];
     let ended = start(&mut first, &serf).expect_err("not told of Vault");
     assert!(
-        ended.stderr.contains("for which Vault signs"),
+        ended.stderr.contains("gets its certificates from Vault"),
         "{}",
         ended.stderr
     );

@@ -20,7 +20,7 @@ def digits():
     found = json.loads(run("prismctl run --local digits/sweep.yaml -o json 2> said", timeout=300))
     assert found["best"]["result"]["accuracy"] > 0.5, found
     said = open("said").read()
-    told = [line for line in said.splitlines() if re.search("plain process|isolat", line)]
+    told = [line for line in said.splitlines() if re.search("unsandboxed|isolat", line)]
     same(len(told), 0 if OPEN else 1, f"lines that say it, of {said!r}")
 
 
@@ -82,7 +82,7 @@ def covers():
     said = run("mkdir sent/empty; prismctl run --local --file sent -- true")
     assert "--volume sent/empty:sent/empty" in said, said
     said = run("prismctl run --local --file sent --volume sent/empty:sent/empty -- touch sent/empty/new; rm sent/empty/new")
-    assert "not sent" not in said, said
+    assert "not uploaded" not in said, said
     run("prismctl run --local --file sent --volume sent/out:sent/out -- touch sent/out/new; test -e sent/out/new")
     run("prismctl run --local --volume sent/out:out --volume sent:out/deep -- true; test -e sent/out/deep/kept")
 
@@ -90,7 +90,7 @@ def covers():
 @check("a plain task whose script names /work is told that this is not its directory", PLAIN)
 def work_directory():
     said = run("echo 'ls /work || true' > lists.sh; prismctl run --local lists.sh")
-    assert "lists.sh names /work" in said, said
+    assert "lists.sh mentions /work" in said, said
 
 
 @check("plain tasks keep out of a project that lies at /work, and are told what they share", PLAIN and ROOT)
@@ -100,7 +100,7 @@ def project_at_work():
     run("cd /work; PYTHONPATH=. prismctl run --local -- python3 -c 'import out'")
     assert "at /work/work" in run("prismctl run --local --volume /work -- true")
     same(run("ls /work; rm -r /work"), "out\n", "the project")
-    assert "/work/out is this machine's" in said and "/work/new is each task's own" in said, said
+    assert "/work/out is on the host" in said and "/work/new is temporary and private" in said, said
 
 
 @check("a run leaves no zombie to a first process that reaps nobody")
@@ -118,7 +118,7 @@ def in_home():
 @check("a container's root is told why its task cannot write in the folder of a large id", OPEN and ROOT)
 def large_id():
     said = run("install -d -o 1234567 large; prismctl run --local --volume large -- touch large/file", status=1)
-    assert "belongs to the id 1234567" in " ".join(said.split()), said
+    assert "belongs to ID 1234567" in " ".join(said.split()), said
 
 
 @check("a task does not see Prism's own data beneath /usr", OPEN and ROOT)
@@ -184,7 +184,7 @@ def default_acl():
     entries = b"".join(struct.pack("<HHi", tag, 7, id) for tag, id in ((1, -1), (4, -1), (8, 2000), (16, -1), (32, -1)))
     os.setxattr("team", "system.posix_acl_default", struct.pack("<I", 2) + entries)
     said = run("export XDG_STATE_HOME=$PWD/team; prismctl doctor > /dev/null && prismctl run --local -- 'umask 077; touch key; ls -l key'")
-    assert "-rw------- " in said and "plain" not in said, said
+    assert "-rw------- " in said and "unsandboxed" not in said, said
 
 
 @check("a program in a group or session of its own has its time to save, and is not left running", PLAIN)
@@ -266,12 +266,12 @@ def noexec():
 @check("limits of the shell are named, and no advice is given that they defeat", PLAIN and ROOT)
 def ulimits():
     said = run("ulimit -v 3000000 -t 900; prismctl run --retries 0 --memory 4Gi -- python3 -c 'bytearray(7 << 29)'", status=1)
-    assert "(ulimit -v), 900 s" in said and "less memory than the job asks for" in said and "raise it" not in said, said
+    assert "(ulimit -v), 900 s" in said and "less memory than the job requests" in said and "raise the limit" not in said, said
 
 
 @check("a start through a loader is named as the cause", PLAIN and ROOT)
 def loader():
-    assert "through a loader" in run("/lib64/ld-linux-x86-64.so.2 $(command -v prismctl) run -- true", status=1)
+    assert "through a dynamic loader" in run("/lib64/ld-linux-x86-64.so.2 $(command -v prismctl) run -- true", status=1)
 
 
 @check("an account that has changed its group is told that this takes its further ids", OPEN and ROOT)
@@ -307,14 +307,14 @@ def blank():
 @check("a plain task is not told of what only a sandbox lacks", PLAIN)
 def network():
     said = run(["prismctl", "run", "--local", "--", "sh", "-c", "echo Connection refused >&2; exit 1"], status=1)
-    assert "loopback" not in said, said
+    assert "--network" not in said, said
 
 
 @check("a task that is refused a thread is told of its limits", PLAIN)
 def threads():
     many = "import threading, time; [threading.Thread(target=time.sleep, args=[1]).start() for _ in range(64)]"
     said = run(f"ulimit -s 65536; prismctl run --local -- python3 -c '{many}'", status=1)
-    assert "each thread counts 64 MiB" in " ".join(said.split()), said
+    assert "each thread also uses 64 MiB" in " ".join(said.split()), said
 
 
 @check("a task that misses a folder at the top is told how to get it", OPEN)
@@ -332,7 +332,7 @@ def left():
     run(f"{env} prismctl job submit --isolation none -- sleep 601")
     until(lambda: run("pgrep -fx 'sleep 601'", status=None), "its task")
     run("kill $(cat pid)")
-    until(lambda: "ran here: 1" in run(f"{env} prismd end", status=None), "the end of its task")
+    until(lambda: "sandboxes stopped: 1" in run(f"{env} prismd end", status=None), "the end of its task")
 
 
 @check("doctor in an open container says that sandboxes run", OPEN)
@@ -363,14 +363,14 @@ def refusal():
     assert "--allow-plain" in run("prismctl job submit hello-job/job.yaml", status=2)
     run("prismctl job submit --queue hello-job/job.yaml")
     until(lambda: "--allow-plain" in run("prismctl explain hello"), "an explanation that names the flag")
-    assert "says of sandbox: make a user namespace" in run("prismctl explain hello 2>&1")
-    assert "says of sandbox: make a user namespace" in run("prismctl job submit hello-job/job.yaml --queue --name other 2>&1")
-    assert "running here instead" in run("prismctl run -- true 2>&1")
+    assert "reports a problem with sandbox: create a user namespace" in run("prismctl explain hello 2>&1")
+    assert "reports a problem with sandbox: create a user namespace" in run("prismctl job submit hello-job/job.yaml --queue --name other 2>&1")
+    assert "running locally instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
-    assert "without this server, such as command" in run("prismctl job ls")
+    assert "local runs, such as command" in run("prismctl job ls")
     run("prismctl run --name hello -- true")
-    assert "a later run of hello" in run("prismctl job get hello")
-    assert "the same `prismctl run`" in run("prismctl job retry command", status=None)
+    assert "newer local run of hello" in run("prismctl job get hello")
+    assert "repeat the `prismctl run`" in run("prismctl job retry command", status=None)
     run("kill $(cat pid)")
 
 
@@ -379,7 +379,7 @@ def killed():
     hold = "python3 -c 'import time; b = bytes([1]) * (150 << 20); time.sleep(3)'"
     start = f"for n in 1 2 3; do {hold} & all=\"$all $!\"; done"
     said = run(["prismctl", "run", "--", "sh", "-c", f"{start}; for one in $all; do wait $one || exit; done"], status=1)
-    assert "out_of_memory" in said and "400 MiB of memory of this container" in said, said
+    assert "out_of_memory" in said and "400 MiB of memory available to this container" in said, said
     # The shell ends well, and it may have been anybody's program.
     said = run(["prismctl", "run", "--", "sh", "-c", f"{start}; wait"])
     assert "may be missing" in said, said

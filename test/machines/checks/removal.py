@@ -69,7 +69,7 @@ def processes_of_account():
     both = [run(["su", "anna", "-c", f"{begin}; {work}"], status=None) for work in (f"prismctl run -- {many}", box)]
     run(f"{limit}infinity")
     for said in both:
-        assert "of this account" in " ".join(said.split()), said
+        assert "for this account" in " ".join(said.split()), said
 
 
 @check("a removal ends all that ran and leaves settings and data", on=PLACE)

@@ -56,14 +56,14 @@ def hello():
     run("prismctl example hello-job")
     said = run("prismctl run --local hello-job/job.yaml 2>&1")
     assert "COMPLETED" in said, said
-    told = [line for line in said.splitlines() if re.search("plain|isolat", line)]
+    told = [line for line in said.splitlines() if re.search("plain|unsandboxed|isolat", line)]
     same(len(told), 0 if SANDBOXES else 1, f"lines that say it, of {said!r}")
 
 
 @check("a task that is refused a process is told of the account's limit", not ROOT, on="bookworm-anna")
 def processes():
     said = run("ulimit -u 400; prismctl run --local -- sh -c 'echo Cannot fork >&2; exit 2'", status=1)
-    assert "may have 400 processes" in " ".join(said.split()), said
+    assert "limited to 400 processes" in " ".join(said.split()), said
 
 
 @check("a job runs here once `prismd dev` has ended, and says so", not ROOT, on="bullseye-anna")
@@ -71,13 +71,13 @@ def alone():
     # What an ended one leaves: a current context at which nobody answers.
     run("prismctl context add dev --api http://127.0.0.1:9")
     said = run("prismctl run -- true 2>&1; rm ~/.config/prism/contexts.toml")
-    assert "running here instead" in said, said
+    assert "running locally instead" in said, said
 
 
 @check("root's task is told why it cannot write in a volume in memory", KERNEL < (6, 3) and ROOT, on="bookworm-root")
 def volume():
     said = run("prismctl run --local --volume $(mktemp -d -p /dev/shm):/data -o json -- touch /data/file", status=1)
-    assert "show it read-only" in said, said
+    assert "mount it read-only" in said, said
 
 
 @check("a mount beneath root's volume that maps no ids takes nothing from the rest", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
@@ -114,7 +114,7 @@ def given():
 @check("root's task is refused a volume that it could not read", KERNEL < (5, 12) and ROOT, on="bullseye-root")
 def closed():
     said = run("mkdir -m 750 closed; prismctl run --local --retries 0 --volume closed:ro -o json -- ls", status=1)
-    assert "only what everybody may" in said, said
+    assert "world-readable" in said, said
 
 
 @check("doctor names a kind of namespace that the machine forbids", ROOT and KERNEL < (5, 11), on="bullseye-root")
@@ -127,7 +127,7 @@ def no_networks():
 def large_id():
     run("install -d -o 1234567 large")
     said = run("prismctl run --local --volume large:/data -o json -- touch /data/file", status=1)
-    assert "belongs to the id 1234567" in said, said
+    assert "belongs to ID 1234567" in said, said
 
 
 @check("a task above its memory is killed though the kernel may not kill who started it", ROOT, on="bullseye-root")

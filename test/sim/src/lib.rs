@@ -1,7 +1,7 @@
 //! The control plane simulated from one seed: the real core and the real table of the store inside shells that follow the real
 //! ones step by step, with a network, disks, clocks and processes that fail. One thread, no clock, no I/O; one seed is one run.
 //!
-//! `docs/simulation.md` says what is real and what is modelled.
+//! `docs/internals/testing.md` says what is real and what is modelled.
 
 #![forbid(unsafe_code)]
 

@@ -76,7 +76,7 @@ async fn a_namespace_is_made_shown_changed_and_removed() {
     let why = a
         .no(409, "DELETE", "/namespaces/default", Value::Null)
         .await;
-    assert!(why.contains("always there"), "{why}");
+    assert!(why.contains("default namespace cannot be removed"), "{why}");
     let list = a.ok("GET", "/namespaces", Value::Null).await;
     let names: Vec<&Value> = list["items"]
         .as_array()
@@ -118,7 +118,7 @@ async fn what_a_quota_does_not_hold_is_refused_and_usage_is_shown() {
     let large =
         json!({"job": "x", "namespace": "team", "command": ["x"], "resources": {"cpu": "3"}});
     let why = a.no(400, "POST", "/jobs", large).await;
-    assert!(why.contains("3 cpu, of 2 cpu in all"), "{why}");
+    assert!(why.contains("3 cpu (quota: 2)"), "{why}");
     let why = a.no(409, "DELETE", TEAM, Value::Null).await;
     assert!(why.contains("1 sandboxes"), "{why}");
     let gone = format!("/sandboxes/{}", found["id"].as_str().unwrap());
@@ -154,7 +154,7 @@ async fn explain_says_which_part_of_the_quota_is_too_small() {
     let summary = said["summary"].as_str().unwrap();
     assert_eq!(
         summary,
-        "the quota of namespace team is too small: it needs 1 cpu, of 500m cpu in all"
+        "the quota of namespace team is too small: it needs 1 cpu (quota: 500m)"
     );
 }
 

@@ -47,7 +47,7 @@ async fn a_node_whose_work_was_given_away_has_to_greet_again() {
         state: NodeState::Offline,
     };
     let early = c.control.propose(gone, None).await.unwrap_err();
-    assert!(early.message.contains("heard of"), "{early}");
+    assert!(early.message.contains("last seen"), "{early}");
     let state = |s: &prism_state::State| s.node(node(7)).unwrap().record().state;
     let given_up = async {
         while c.control.read(state).await != NodeState::Offline {

@@ -50,19 +50,19 @@ async fn tokens_let_in_whom_they_are_for_and_say_why_not() {
             "a wrong secret",
             guessed,
             Unauthenticated,
-            "no such join token",
+            "join token is unknown",
         ),
         (
             "an unknown token",
             unknown,
             Unauthenticated,
-            "no such join token",
+            "join token is unknown",
         ),
         (
             "a revoked token",
             revoked,
             Unauthenticated,
-            "no such join token",
+            "join token is unknown",
         ),
         ("an expired token", short, Unauthenticated, "expired"),
         ("a server's token", server, Forbidden, "for a server"),
@@ -71,7 +71,7 @@ async fn tokens_let_in_whom_they_are_for_and_say_why_not() {
             "a token for elsewhere",
             placed,
             Forbidden,
-            "not for address",
+            "cannot be used from address",
         ),
     ] {
         let (found, message) = refused(c.join(&token, 4).await);

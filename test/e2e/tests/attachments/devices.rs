@@ -25,7 +25,7 @@ prismctl explain waits | grep -i gpu
 sb rm a; prismctl job wait waits
 same "$(prismctl job logs waits --all | uniq)" /dev/nvidia0
 box d 0.5; sb rm b; prismctl job submit --name whole --gpu 1 -- true
-why() { prismctl explain whole | grep 'in one piece'; }; soon why
+why() { prismctl explain whole | grep 'available to one task'; }; soon why
 sb rm c; prismctl job wait whole
 prismctl run --gpu 1 -- 'echo cuda > /proc/$$/task/$$/comm'; fails Read-only prismctl run --gpu 1 -- 'echo a > /proc/sys/kernel/hostname' "#,
     );

@@ -7,7 +7,7 @@ fn a_name_that_is_open_in_both_places_cancels_nothing() {
     Server::start().bash(
         r#"theirs=$(prismctl job submit --name fit -- sleep 900)
 prismctl run --local --name fit -- 'echo up; sleep 900' >out & soon grep up out
-fails 'is both a run here' prismctl job cancel fit
+fails 'is both a local run' prismctl job cancel fit
 prismctl job cancel $theirs; ends 1 prismctl job wait $theirs
 prismctl job cancel fit; ends 1 wait $!"#,
     );
@@ -42,5 +42,5 @@ name=b; ends 3 night mon --local; night tue ''; same "$(night wed --local | grep
 fn a_stuck_night_is_named_and_not_taken_for_a_later_one() {
     Server::start_with(&["--allow-plain"]).bash(r#"mkdir v; words=(--cpu 100m --volume v -- 'if mkdir v/first; then echo up; sleep 900; fi')
 prismctl run "${words[@]}" >out & soon grep up out; kill $!; ends 130 wait $!
-prismctl run --new "${words[@]}"; prismctl run "${words[@]}" 2>said; grep 'an earlier run of this is not over' said"#);
+prismctl run --new "${words[@]}"; prismctl run "${words[@]}" 2>said; grep 'an earlier run is still active' said"#);
 }

@@ -88,7 +88,11 @@ fn a_loop_around_a_command_keeps_its_list() {
         let line = format!("{from}while read x; do {submit} -- echo $x; {list}");
         let said = shell(place, &line).expect(0);
         assert_eq!(said.stdout.matches("COMPLETED").count(), 3, "{line}");
-        assert!(said.stderr.contains("--stdin sends it"), "{}", said.stderr);
+        assert!(
+            said.stderr.contains("use --stdin to send it"),
+            "{}",
+            said.stderr
+        );
     }
     let line = format!("{{ read first; {submit} --name rest --stdin -- cat; }} <list");
     shell(place, &line).expect(0);
@@ -108,7 +112,10 @@ fn what_lies_beside_a_script_is_named_as_it_is_sent() {
         ("fit.py", "--file helpers.py"),
     ] {
         let said = place.ctl(&["run", script]).expect(1).stderr;
-        assert!(said.contains("is here but was not sent"), "{said}");
+        assert!(
+            said.contains("exists locally but was not uploaded"),
+            "{said}"
+        );
         assert!(said.contains(flag), "{said}");
         let name = script.trim_end_matches(".py");
         let said = place.ctl(&["explain", name]).expect(0).stderr;
@@ -139,7 +146,7 @@ fn a_folder_that_is_a_link_is_sent_where_it_was_typed() {
 fn a_run_that_never_was_is_not_there() {
     let place = Place::new();
     let said = place.ctl(&["job", "logs", "gone"]).expect(4).stderr;
-    assert!(said.contains("there is no run of gone"), "{said}");
+    assert!(said.contains("there is no local run of gone"), "{said}");
     let said = place.ctl(&["run", "--", "true"]).expect(0).stderr;
     assert!(said.contains("files that tasks write"), "{said}");
     let said = place.ctl(&["run", "--", "true"]).expect(0).stderr;
@@ -173,7 +180,7 @@ fn a_silent_socket_is_said_not_to_be_sent() {
     command.args(["run", "--", "wc", "-l"]);
     let ran = command.stdin(std::os::fd::OwnedFd::from(given)).output();
     let said = String::from_utf8_lossy(&ran.expect("prismctl runs").stderr).into_owned();
-    assert!(said.contains("--stdin sends it"), "{said}");
+    assert!(said.contains("use --stdin to send it"), "{said}");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn a_file_goes_on_after_a_retry_by_hand_and_another_job_of_its_name() {
         r#"{FILE}
 file 64Mi; ends 3 prismctl run fit.yaml
 prismctl job retry fit --memory 900Gi 2>&1 | grep cancel
-file 256Mi; fails 'not over' prismctl run fit.yaml
+file 256Mi; fails 'still active' prismctl run fit.yaml
 prismctl job cancel fit; prismctl run --name fit -- true
 same "$(prismctl run fit.yaml -o csv | tries)" 'attempt 1 1 2'"#
     ));
@@ -115,7 +115,7 @@ same "$(cat v/*.out | xargs)" '1 1 1 1'"#
 fn a_volume_that_is_a_link_is_said_to_be_where_that_leads_now() {
     Server::start_with(&["--allow-plain"]).bash(
         r#"mkdir monday; ln -s monday latest
-prismctl job submit --volume latest -- true 2>&1 | grep "latest is taken as .*/monday""#,
+prismctl job submit --volume latest -- true 2>&1 | grep "latest is a link; using its current target .*/monday""#,
     );
 }
 

@@ -39,7 +39,11 @@ fn results_stay_for_long_and_who_asks_for_one_that_is_gone_is_told() {
     let printed = place.ctl(&["job", "logs", "second"]).expect(0);
     assert_eq!(printed.stdout, "second\n");
     let gone = place.ctl(&["job", "logs", "first"]).expect(1);
-    assert!(gone.stderr.contains("to make room"), "{}", gone.stderr);
+    assert!(
+        gone.stderr.contains("to free disk space"),
+        "{}",
+        gone.stderr
+    );
 }
 
 #[test]
@@ -85,7 +89,7 @@ fn who_follows_a_run_that_is_interrupted_is_told() {
     run.signal(rustix::process::Signal::INT);
     run.wait(Duration::from_secs(30)).expect(130);
     let told = follows.wait(Duration::from_secs(20)).expect(1).stderr;
-    let next = format!("go on with it: prismctl run {file}");
+    let next = format!("resume it with: prismctl run {file}");
     assert!(told.contains(&next), "{told}");
     let listed = place.ctl(&["job", "ls"]).expect(0).stdout;
     assert!(listed.contains("PAUSED"), "{listed}");

@@ -34,7 +34,7 @@ fn large_nights_make_room_one_by_one() {
         &(NIGHT.to_owned()
             + r#"echo $((1 << 30)) >"$(echo "$XDG_STATE_HOME"/prism/run/*/size)"
 prismctl run --concurrency 1 "${night[@]}"; prismctl run -- true
-fails 'removed to make room' prismctl job get $first; prismctl job wait n"#),
+fails 'removed to free disk space' prismctl job get $first; prismctl job wait n"#),
     );
 }
 
@@ -53,7 +53,7 @@ echo '{job: b, group: g, after: [a], command: "true"}' >b.yaml; echo '{job: c, a
 night() { for step in a b c; do prismctl run --new $step.yaml >&2 && echo -n $step || true; done; }
 same "$(night)" abc; touch v/bad; same "$(night)" ''
 prismctl job get b -o json | grep dependency_failed; ends 1 prismctl job wait b; ends 1 prismctl job wait b c; ends 1 prismctl job wait --group g
-fails 'after a, which is FAILED' prismctl job results b; same "$(prismctl job ls | grep -c CANCELLED)" 2
+fails 'depends on a, which is FAILED' prismctl job results b; same "$(prismctl job ls | grep -c CANCELLED)" 2
 rm v/bad; same "$(night)" abc; prismctl job wait --group g"#);
 }
 
@@ -89,7 +89,7 @@ fn a_command_that_is_cancelled_before_it_begins_is_over() {
 prismctl run --name a --memory $most -- 'echo begun; sleep 60' > a.out &
 soon grep begun a.out
 prismctl run --name b --memory $most -- true 2> b.err &
-soon grep 'it waits' b.err
+soon grep 'waiting for memory' b.err
 prismctl job cancel b; ends 1 wait $!
 prismctl job wait b -o json | grep CANCELLED
 prismctl job cancel a; wait"#,

@@ -5,9 +5,9 @@ use prism_e2e::{Place, Server};
 #[test]
 fn tasks_without_a_result_among_others_are_named_and_explained() {
     Place::new().bash(r#"prismctl run --name e --array 3 -o ndjson -- 'case {index} in 0) echo "{\"a\":1}";; 1) echo "{\"a\":1}" >&2;; 2) echo Error: 429 >&2;; esac' >rows 2>said
-grep '2 tasks completed without a result (1, 2)' said; grep 'went to standard error' rows
+grep '2 tasks completed without a result (1, 2)' said; grep 'JSON object to standard error' rows
 prismctl explain e.2 | grep 'printed nothing.*Error: 429'
-prismctl explain e | grep 'task 1 completed:.*went to standard error'"#);
+prismctl explain e | grep 'task 1 completed:.*JSON object to standard error'"#);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_failure_that_nobody_saw_is_named_before_the_command_runs_again() {
     Server::start_with(&["--allow-plain"]).bash(r#"mkdir v; words=(--name a --volume v --time-limit 5m -- 'echo up; until test -e v/go; do sleep 0.1; done; false')
 prismctl run "${words[@]}" >out & soon grep up out; kill $!; ends 130 wait $!
 touch v/go; ends 1 prismctl job wait a
-fails 'failed while nobody watched' prismctl run "${words[@]}""#);
+fails 'failed in the background' prismctl run "${words[@]}""#);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_job_that_was_cut_off_says_when_the_cause_is_mended() {
         r#"ends 1 prismctl job submit --name a -w -- 'test $PRISM_TASK_ATTEMPT = 2'
 step() { prismctl job submit --name b --key monday --after a -w -- true; }; ends 1 step
 prismctl job retry a; prismctl job wait a
-fails 'this --key means it' step; prismctl explain b | grep 'has completed since'
+fails 'this --key has referred to that job' step; prismctl explain b | grep 'have since completed'
 prismctl job results a -o csv 2>said; grep 'no task has a result' said"#,
     );
 }
@@ -58,7 +58,7 @@ fn the_output_of_a_task_that_is_queued_again_is_not_taken_for_its_last() {
 ends 1 prismctl job submit --name a -w -- 'echo row $PRISM_TASK_ATTEMPT; test $PRISM_TASK_ATTEMPT = 2'
 prismctl job submit --name busy -- 'echo up; sleep 900'; up() { prismctl job logs busy | grep up; }; soon up
 prismctl job retry a; prismctl job logs a --all --follow >all &
-prismctl job logs a 2>said; grep 'is to run again' said
+prismctl job logs a 2>said; grep 'will be retried' said
 prismctl job cancel busy; wait $!; same "$(cat all)" 'row 2'"#);
 }
 
@@ -76,6 +76,6 @@ prismctl job logs command --all 2>&1 >/dev/null | grep 'No such file'"#,
 fn a_node_tells_of_the_tasks_that_failed_on_it() {
     Server::start().bash(
         r#"ends 1 prismctl run --array 2 -- false
-prismctl node info "$(prismctl node ls | awk 'NR == 2 {print $1}')" 2>&1 | grep '2 failed here'"#,
+prismctl node info "$(prismctl node ls | awk 'NR == 2 {print $1}')" 2>&1 | grep '2 tasks failed on this node'"#,
     );
 }

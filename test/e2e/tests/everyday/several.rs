@@ -227,7 +227,7 @@ fn who_follows_all_output_is_told_of_a_retry_behind_them() {
 prismctl job submit --name j --array 2 --cpu 100m -- sh -c 'echo task {index}; [ {index} = 1 ] && sleep 600'
 ends 3 prismctl job logs j --all --follow > printed 2> said &
 soon grep 'task 0' printed; prismctl job retry j.0; soon bash -c 'prismctl job get j | grep failed'
-prismctl job cancel j; wait $!; grep '1 task taken up again' said
+prismctl job cancel j; wait $!; grep '1 task restarted' said
 "#,
     );
 }
@@ -309,7 +309,7 @@ fn a_python_script_that_names_its_own_interpreter_is_told_which_runs_it() {
     Server::start().bash(
         r#"
 printf '#!/opt/env/bin/python\nprint(1)\n' > fit.py
-prismctl job submit fit.py 2>&1 | grep 'not by the /opt/env/bin/python'
+prismctl job submit fit.py 2>&1 | grep 'not by /opt/env/bin/python'
 "#,
     );
 }

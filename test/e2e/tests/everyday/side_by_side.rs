@@ -54,8 +54,9 @@ fn single_instances_of_one_name_take_turns_whatever_their_variables() {
             &["run", &file, "--env", &format!("HOUR={hour}")],
         );
         until("it runs or waits", || {
-            (log().contains(&format!("begin {hour}")) || run.stderr().contains("it waits"))
-                .then_some(())
+            (log().contains(&format!("begin {hour}"))
+                || run.stderr().contains("waiting for an earlier run"))
+            .then_some(())
         });
         run
     });
@@ -118,7 +119,7 @@ fn what_failed_last_night_is_not_gone_on_with_after_a_newer_job_before_it() {
             place.ctl(&["run", &load])
         };
         night(0).expect(3);
-        assert!(night(0).expect(3).stderr.contains("starting anew"));
+        assert!(night(0).expect(3).stderr.contains("starting a new run"));
         assert!(!night(1).stdout.contains("COMPLETED"));
     }
 }
@@ -128,7 +129,7 @@ fn a_run_that_waits_is_seen_and_cancelled_as_any_other() {
     let place = Place::new();
     let text = format!("job: sync\nsingle_instance: true\ncommand: sleep 600\n{SMALL}");
     let file = place.write("sync.yaml", text);
-    let runs = ["1 running", "it waits"].map(|said| {
+    let runs = ["1 running", "waiting for an earlier run"].map(|said| {
         let run = place.start("prismctl", &["run", "--new", &file]);
         until(said, || run.stderr().contains(said).then_some(()));
         run
@@ -139,7 +140,7 @@ fn a_run_that_waits_is_seen_and_cancelled_as_any_other() {
         "{listed}"
     );
     let why = place.ctl(&["explain", "sync"]).expect(0).stdout;
-    assert!(why.contains("the earlier run"), "{why}");
+    assert!(why.contains("an earlier run"), "{why}");
     place.ctl(&["job", "cancel", "sync", "--all"]).expect(0);
     for run in runs {
         run.wait(LIMIT).expect(1);

@@ -35,7 +35,7 @@ fn a_script_is_handed_over_as_it_is() {
     let flags = ["--array", "2", "--env", "WHO=me"];
     let words = ["jobs/Say_Hello.sh", "a b", "--", "--c"];
     let said = submit(&[&flags[..], &words].concat()).expect(0).stderr;
-    assert!(said.contains("#SBATCH lines are not read"), "{said}");
+    assert!(said.contains("#SBATCH lines are ignored"), "{said}");
     let printed = server.ctl(&["job", "logs", "say-hello", "--all"]).expect(0);
     assert_eq!(printed.stdout, "me 0: a b --c\nme 1: a b --c\n");
 
@@ -49,7 +49,7 @@ fn a_script_is_handed_over_as_it_is() {
 
     for range in ["1-10%2", "3,7,9"] {
         let said = submit(&["--array", range, "--", "true"]).expect(2).stderr;
-        let ways = ["a number of tasks", "--concurrency 2", "--map"];
+        let ways = ["a number of tasks", "--concurrency N", "--map"];
         assert!(ways.iter().all(|way| said.contains(way)), "{said}");
     }
 }
@@ -91,14 +91,14 @@ fn a_submission_that_runs_nothing_says_so() {
     let keyed = ["--name", "load", "--key", "monday", "--wait", "--", "false"];
     submit(&keyed).expect(1);
     let said = submit(&keyed).expect(1).stderr;
-    assert!(said.contains("nothing runs anew"), "{said}");
+    assert!(said.contains("no new job was started"), "{said}");
     let said = submit(&["--after", "load", "--", "true"]).expect(0).stderr;
     assert!(
         said.contains("already") && !said.contains("accepted"),
         "{said}"
     );
     let said = submit(&["--", "echo", "{item}"]).expect(0).stderr;
-    assert!(said.contains("there is no list"), "{said}");
+    assert!(said.contains("there is no input list"), "{said}");
     let said = submit(&["--", "gzip", ":::", "a", "b"]).expect(0).stderr;
     assert!(said.contains("--map -"), "{said}");
 }

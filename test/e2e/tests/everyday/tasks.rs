@@ -118,7 +118,7 @@ fn several_jobs_end_at_once_and_others_of_a_name_are_told_of() {
     let ids = [submit(), submit(), submit()];
     let said = server.ctl(&["job", "cancel", "train"]).expect(0).stderr;
     let way =
-        "2 more jobs of this name not over; end them all with: prismctl job cancel train --all";
+        "2 more jobs with this name still active; cancel all with: prismctl job cancel train --all";
     assert!(said.contains(way), "{said}");
     server
         .ctl(&["job", "cancel", ids[0].trim(), ids[1].trim()])
@@ -165,7 +165,7 @@ fn all_jobs_of_a_name_or_group_end_at_once_however_many() {
     assert_eq!(listed.matches(" bad ").count(), 150, "{listed}");
     let said = server.ctl(&["job", "cancel", "--group", "night"]).expect(0);
     assert!(
-        said.stderr.contains("1 job of the group"),
+        said.stderr.contains("1 job in the group"),
         "{}",
         said.stderr
     );
@@ -196,7 +196,7 @@ fn the_code_that_a_program_ended_with_stands_beside_what_it_printed() {
         ("count", "exit_code 3"),
         (
             "pipe",
-            "exit_code 141, a program in it ended by signal 13 (broken pipe)",
+            "exit_code 141, a child process was killed by signal 13 (broken pipe)",
         ),
     ] {
         let task = format!("{job}.0");
@@ -216,7 +216,7 @@ fn a_path_of_the_jobs_own_runs_a_line_and_is_named_where_it_lacks_a_program() {
     assert_eq!(run(&["echo $((1 + 1))"]).expect(0).stdout, "2\n");
     let said = run(&["ls", "/"]).expect(1);
     assert!(
-        format!("{said:?}").contains("`$` in a variable is not replaced"),
+        format!("{said:?}").contains("`$` is not expanded"),
         "{said:?}"
     );
 }
@@ -298,7 +298,7 @@ fn a_volume_is_also_at_its_relative_path() {
     }
     let above = ["run", "--volume", "results", "--", "ls ../results || true"];
     let said = place.ctl(&above).expect(0).stderr;
-    assert!(said.contains("../results is not the volume"), "{said}");
+    assert!(said.contains("../results is outside the volume"), "{said}");
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn windows_line_ends_of_a_script_that_is_sent_along_are_named() {
     ];
     let said = place.ctl(&line).expect(0).stderr;
     assert!(
-        said.contains("settings.sh was written on Windows"),
+        said.contains("settings.sh has Windows line endings"),
         "{said}"
     );
 }

@@ -47,8 +47,8 @@ fn spellings_of_other_tools_are_named() {
     let place = Place::new();
     place.write("list", "a.csv\n");
     for (line, told) in [
-        ("echo {item} ${item%.csv}", "are the shell's"),
-        ("echo {item} {.}", "{.} stays as it is"),
+        ("echo {item} ${item%.csv}", "are unset shell variables"),
+        ("echo {item} {.}", "{.} is not substituted"),
     ] {
         let flags = ["run", "--timeout", "50s", "--map", "list", "--", line];
         let said = place.ctl(&flags).expect(0).stderr;
@@ -105,7 +105,7 @@ fn what_only_bash_knows_is_named() {
     let said = place.ctl(&["run", "--map", "list", "--", "{item}"]).stderr;
     assert!(said.contains("&> runs the command in the back"), "{said}");
     let said = place.ctl(&["run", "--", "echo '&>' {1..3}"]).stderr;
-    assert!(said.contains("{1..3} stays as it is"), "{said}");
+    assert!(said.contains("{1..3} is not expanded"), "{said}");
 }
 
 #[test]
@@ -133,7 +133,8 @@ fn a_link_that_leaves_its_volume_is_named_with_what_shows_it() {
     let read = ["--", "cat data/day/a || true"];
     let line = [&["run", "--volume", "data"], &read[..]].concat();
     let said = place.ctl(&line).expect(0).stderr;
-    let advice = said.split_once("which tasks do not see: add to `volumes`, or add --volume ");
+    let advice =
+        said.split_once("which tasks cannot access: add the target to `volumes`, or use --volume ");
     let more = advice
         .and_then(|(_, rest)| rest.lines().next())
         .expect(&said);
@@ -161,7 +162,11 @@ fn a_list_of_commands_within_a_longer_line_is_told_how_to_run() {
     assert!(said.stderr.contains("eval \"{item}\""), "{}", said.stderr);
     let line = "cd /tmp && eval \"{item}\"";
     let said = place.ctl(&["run", "--map", "list", "--", line]).expect(0);
-    assert!(!said.stderr.contains("is words"), "{}", said.stderr);
+    assert!(
+        !said.stderr.contains("as a literal argument"),
+        "{}",
+        said.stderr
+    );
     let printed = place.ctl(&["job", "logs", "command"]).expect(0).stdout;
     assert_eq!(printed, "c  b\n");
 }
@@ -192,7 +197,7 @@ fn a_programs_own_index_is_said_to_be_filled_in() {
     let code = code.replace("{index}", "{{index}}");
     let ran = place.ctl(&["run", "--", "python3", "-c", &code]).expect(0);
     assert_eq!(ran.stdout, "a\nb\n");
-    assert!(!ran.stderr.contains("filled in"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("Prism substitutes"), "{}", ran.stderr);
 }
 
 #[test]
@@ -275,7 +280,7 @@ prismctl job results b | grep 'grace.*epoch=1'"#,
 fn what_a_plain_task_leaves_in_its_home_is_said_to_go_with_it() {
     Place::new().bash(
         r#"prismctl run --isolation none -- 'mkdir ~/archive; echo saved' 2>said
-grep '~/archive is in the task.s own home.*--env HOME' said; grep 'go with them' said"#,
+grep '~/archive is in the task.s temporary home.*--env HOME' said; grep 'are deleted when they finish' said"#,
     );
 }
 
@@ -287,7 +292,7 @@ same "$(prismctl run --map *.sh -- bash -n {item} 2>said || echo $?)" 2; grep 'o
 
 #[test]
 fn items_that_are_files_out_of_sight_are_named() {
-    Place::new().bash(r#"touch a.tmp; echo a.tmp | prismctl run --map - -- rm -f {item} 2>said; grep 'a.tmp are files here' said"#);
+    Place::new().bash(r#"touch a.tmp; echo a.tmp | prismctl run --map - -- rm -f {item} 2>said; grep 'a.tmp are local files' said"#);
 }
 
 #[test]
@@ -300,7 +305,7 @@ has begun; kill $!; has ended"#);
 
 #[test]
 fn a_command_that_is_folded_into_a_comment_is_named() {
-    Place::new().bash(r#"printf 'job: a\ncommand: >\n  # say it\n  echo hi\n' >a.yaml; prismctl run a.yaml 2>said; grep 'one comment' said"#);
+    Place::new().bash(r#"printf 'job: a\ncommand: >\n  # say it\n  echo hi\n' >a.yaml; prismctl run a.yaml 2>said; grep 'is a comment' said"#);
 }
 
 #[test]
@@ -319,7 +324,7 @@ fn a_sandbox_is_not_taken_for_the_machine_in_silence() {
 same "$(prismctl run --volume share -- find share -nouser 2>said || echo $?)" 2; grep /etc/passwd:ro said
 prismctl run --volume share --volume /etc/passwd:/etc/passwd:ro -- find share -nouser
 prismctl run --volume /var/tmp:ro -- 'echo mountpoint /var/tmp' 2>said
-grep "the machine's as /work/tmp" said; grep 'every volume is a mount point' said"#);
+grep "the host's is mounted at /work/tmp" said; grep 'every volume is a mount point' said"#);
 }
 
 #[test]
@@ -338,7 +343,7 @@ fn shared_memory_is_a_folder() {
 
 #[test]
 fn a_database_without_its_log_is_warned_of() {
-    Place::new().bash("touch a.db a.db-wal; prismctl run --volume a.db -- true 2>said; grep 'make its folder the volume' said");
+    Place::new().bash("touch a.db a.db-wal; prismctl run --volume a.db -- true 2>said; grep 'mount its directory' said");
 }
 
 #[test]

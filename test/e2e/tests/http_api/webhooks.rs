@@ -25,7 +25,7 @@ prismctl events --kind webhook.dropped | grep 410"#,
 fn a_webhook_gets_what_it_asks_for_of_its_own_namespace() {
     receiving(
         r#"ask webhooks/it | jq '.labels = {tell: "yes"}' | answers 200 webhooks/it -X PUT -d @-; grep -Ff secret answer
-fails 'cannot be a label' prismctl webhook set it $(< url) --label 'a!=b'
+fails 'not a valid label' prismctl webhook set it $(< url) --label 'a!=b'
 prismctl namespace create other
 job foreign true '"namespace": "other", "labels": {"tell": "yes"},'; over foreign
 for _ in 1 2 3; do job plain true; over plain; answers 200 jobs/plain -X DELETE; done

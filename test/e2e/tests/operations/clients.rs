@@ -16,9 +16,9 @@ fn a_message_of_a_webhook_is_given_up_after_three_days_and_no_sooner() {
         r#"ahead 0; first
 # The server's own address refuses it, and setting a webhook has its messages tried at once.
 again() { on s1 webhook set it "$(sed -n 's/^prismd is ready: //p' s1.out)/health" > /dev/null; on s1 webhook ls -o json; }
-again; works s1; soon says 'it answers 40' again
+again; works s1; soon says 'endpoint returned 40' again
 ahead 71; for _ in $(seq 15); do says '"dropped": ?0' again; sleep 0.2; done
-ahead 73; soon says '"dropped": ?1' again; says 'it answers 40' on s1 events --kind webhook.dropped"#,
+ahead 73; soon says '"dropped": ?1' again; says 'endpoint returned 40' on s1 events --kind webhook.dropped"#,
     );
 }
 

@@ -87,7 +87,7 @@ PRISM_TOKEN= fails 'not known' on s1 --context mine --api "$PRISM_API" job ls"#,
 fn the_variables_of_a_worker_count_above_those_of_an_accounts_service() {
     run(r#"export PRISM_BOOTSTRAP=true PRISM_API=127.0.0.1:0
 fails 'no token to join' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd --data-dir=w1
-fails 'with neither' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd --data-dir=w1 --bootstrap"#);
+fails 'cannot be used with' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd --data-dir=w1 --bootstrap"#);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn input_that_a_crash_cuts_arrives_whole_or_ends_with_an_error() {
     run(r#"first; on s1 sandbox create --name box
 head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
 soon grep begun counted; crash s1; serve s1
-if wait $fed; then grep 104857600 counted; else grep 'only a part' said; fi"#);
+if wait $fed; then grep 104857600 counted; else grep 'only part of the input' said; fi"#);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_link_to_a_disk_that_is_not_there_is_named() {
     run(r#"ln -s disk/prism link
 for how in '' --bootstrap; do fails 'is its disk mounted' prismd --data-dir=link/server $how; done
 first; halt s1; mv s1/data/store away; ln -s /disk/store s1/data/store
-fails 'which is not there: is its disk mounted' prismd --data-dir=s1/data"#);
+fails 'which does not exist: is its disk mounted' prismd --data-dir=s1/data"#);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_follower_outlasts_a_reboot_and_a_new_root_known_by_file() {
 for c in one two; do on laptop context add $c --api "$(sed -n 's/^prismd is ready: //p' s1.out)" --ca ann-ca.pem --token-file s1/data/token; done
 XDG_CONFIG_HOME=$PWD/laptop PRISM_TIMEOUT= prismctl events --follow > events 2> said & soon test -s events
 on laptop ca rotate; soon says '^changed' on laptop ca status
-halt s1; soon grep 'is away' said; start s1 --api=https://127.0.0.1:0
+halt s1; soon grep 'is unreachable' said; start s1 --api=https://127.0.0.1:0
 for c in one two; do soon on laptop --context $c info; done
 works s1; soon grep job.completed events"#,
     );
@@ -196,7 +196,7 @@ soon eval 'kill -HUP $server; grep -a "could not be written: [1-9]" read'"#);
 fn a_command_line_without_the_context_of_a_server_here_is_told_how_to_get_it() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism/server s1; ln -s ../state/prism/server s1/data; first
-ends 4 on other info 2> said; grep 'a server runs from' said
+ends 4 on other info 2> said; grep 'a server is running from' said
 eval "on other $(tr -s ' \n' ' ' < said | sed -n 's/.*`prismctl \(context add [^`]*token\)`.*/\1/p')"; on other info"#,
     );
 }
@@ -213,7 +213,7 @@ serve s1 --allow-plain; on s1 job wait saves; says '"attempt": *2' on s1 job res
 fn no_new_cluster_is_begun_one_level_from_the_data() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism s1; ln -s ../state/prism s1/data; first; halt s1
-fails 'was that meant' prismd --bootstrap --api=127.0.0.1:0"#,
+fails 'choose the intended directory' prismd --bootstrap --api=127.0.0.1:0"#,
     );
 }
 

@@ -37,7 +37,7 @@ echo 'mount -t tmpfs none layers && (cd layers && mkdir l u w && mount -t overla
 limited='unshare -m sh covered' serve dev dev; grep 'files in memory' dev.out
 on dev sandbox create --name box; on dev sandbox exec box -- sh -c 'echo hi > f'
 on dev sandbox cp box:f f; same "$(cat f)" hi
-fails 'on a volume' on dev sandbox snapshot box"#,
+fails 'to a volume' on dev sandbox snapshot box"#,
     );
 }
 
@@ -72,7 +72,7 @@ fn a_worker_whose_disk_takes_no_writes_gets_no_work() {
     super::in_own_network(
         r#"first; on s1 node cordon s1;
 worker s1 w1
-mount --bind -o ro w1/data/worker/writable w1/data/worker/writable; soon grep 'takes no writes' w1.log
+mount --bind -o ro w1/data/worker/writable w1/data/worker/writable; soon grep 'is not writable' w1.log
 submit s1 --name held -- true; soon says pressure on s1 explain held
 umount w1/data/worker/writable; on s1 job wait held"#,
     );
@@ -84,7 +84,7 @@ fn a_change_of_the_root_waits_for_members_whose_disks_are_full() {
         r#"mkdir w1 s3; mount -t tmpfs -o size=300m none w1; mount -t tmpfs -o size=300m none s3
 first; servers s1 s2 s3; worker s1 w1; soon says '^s3 .*voter' on s1 peer ls
 for full in w1 s3; do cat /dev/zero > $full/filler 2> /dev/null || true; done
-on s1 ca rotate; soon grep 'no new certificate yet' w1.log; lacks '^changed' on s1 ca status
+on s1 ca rotate; soon grep 'cannot get a new certificate' w1.log; lacks '^changed' on s1 ca status
 rm w1/filler s3/filler; soon says '^changed' on s1 ca status
 halt w1; crash s3; : > w1.log; start w1; serve s3; soon grep connected w1.log; works s3"#,
     );

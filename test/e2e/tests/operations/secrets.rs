@@ -43,7 +43,7 @@ fn a_certificate_of_another_host_does_not_take_the_place_of_a_good_one() {
         r#"issue() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj "/CN=$1" -addext "subjectAltName=$2" 2> /dev/null; }
 shown() { openssl s_client -connect "$(sed -n 's|^prismd is ready: https://||p' s1.out)" < /dev/null 2> /dev/null; }
 issue first IP:127.0.0.1; first --tls-cert=cert --tls-key=key
-issue wiki DNS:wiki.example; soon grep 'none of the names' s1.log; says '^subject=.*first' shown
+issue wiki DNS:wiki.example; soon grep 'shares no names' s1.log; says '^subject=.*first' shown
 issue second DNS:lab,IP:127.0.0.1; soon says '^subject=.*second' shown"#,
     );
 }
@@ -53,8 +53,8 @@ fn events_say_what_a_token_was_for_and_how_a_quota_changed() {
     run(
         r#"first; on s1 namespace create team --cpu 4; on s1 namespace set team --cpu 400
 on s1 token revoke "$(on s1 token create night --role admin --namespace team --expires-in 1d)"
-says 'made: role admin, namespaces team, good for 2[34]h' on s1 events -o ndjson --kind token.created
+says 'created: role admin, namespaces team, valid for 2[34]h' on s1 events -o ndjson --kind token.created
 says 'revoked: role admin, namespaces team' on s1 events -o ndjson --kind token.revoked
-says 'cpu 400; before: cpu 4"' on s1 events -o ndjson --kind namespace.changed"#,
+says 'cpu 400; previously: cpu 4"' on s1 events -o ndjson --kind namespace.changed"#,
     );
 }

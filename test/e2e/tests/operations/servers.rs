@@ -39,7 +39,7 @@ fn a_removal_that_would_harm_is_refused() {
         r#"first; submit s1 -- sleep 600; soon says RUNNING on s1 job ls; servers s1 s2 s3
 fails 'prismctl node drain s1' on s2 peer rm s1
 crash s3
-fails 'no majority' on s1 peer rm s2"#,
+fails 'not a majority' on s1 peer rm s2"#,
     );
 }
 
@@ -83,7 +83,7 @@ fn a_server_takes_another_name_only_while_it_is_alone() {
     run(r#"first; halt s1; serve s1 --name=mars
 says '^mars ' on s1 peer ls; healthy s1 mars
 servers s1 s2; halt s1
-fails 'has joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"#);
+fails 'joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"#);
 }
 
 #[test]
@@ -105,7 +105,7 @@ servers s1 s2
 serve s3 --bootstrap; works s3; halt s3
 on s1 server join-token --role server > s3.token
 boot s3 --join="$(door s1)" --token-file=s3.token; ends 1 wait "${pid[s3]}"
-eval "$(sed -n 's/.*to give that one up: //p' s3.log)"
+eval "$(sed -n 's/.*to abandon that cluster, run: //p' s3.log)"
 servers s1 s3"#);
 }
 
@@ -119,7 +119,7 @@ fn a_new_server_that_is_not_reached_is_named_with_its_address() {
     run(
         r#"first; on s1 server join-token --role server > token; wrong=$(address)
 boot s2 --api=127.0.0.1:0 --name=s2 --join="$(door s1)" --token-file=token --serf="$(address)" --advertise="$wrong"
-soon grep "is not reached.*$wrong" s1.log; says "not reach s2 at $wrong" bash -c "XDG_CONFIG_HOME=$PWD/s1 prismctl peer ls 2>&1""#,
+soon grep "is unreachable.*$wrong" s1.log; says "not reached s2 at $wrong" bash -c "XDG_CONFIG_HOME=$PWD/s1 prismctl peer ls 2>&1""#,
     );
 }
 
@@ -127,7 +127,7 @@ soon grep "is not reached.*$wrong" s1.log; says "not reach s2 at $wrong" bash -c
 fn without_a_leader_a_read_says_so_when_its_time_runs_out() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls; crash s2
-unset PRISM_TIMEOUT; soon fails 'no server leads' on s1 job ls"#,
+unset PRISM_TIMEOUT; soon fails 'has no leader' on s1 job ls"#,
     );
 }
 
@@ -190,9 +190,9 @@ serve s1; works s1"#,
 fn a_denied_server_is_sent_nothing_more_and_none_is_denied_that_is_needed() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*voter' on s1 peer ls
-fails 'no majority' on s1 ca deny s2
+fails 'not a majority' on s1 ca deny s2
 servers s1 s3; soon says '^s3 .*voter' on s1 peer ls; soon says '^s1 .*leader' on s1 peer ls
-on s1 ca deny s2; soon grep 'a connection is closed' s1.log
+on s1 ca deny s2; soon grep 'closing a connection' s1.log
 submit s1 --wait -e WORD=written-later -- true
 soon grep -r written-later s3/data/store; ends 1 grep -r written-later s2/data/store; crash s2"#,
     );
@@ -207,7 +207,7 @@ soon grep 'address=10.9.0.1:4300' f1.log; crash f1
 serve s1 --bootstrap --name=s1 --serf=0.0.0.0:4200; same "$(door s1)" 10.9.0.1:4200
 ip addr add 10.77.0.5/24 dev b0; ip route add default via 10.77.0.1; halt s1; serve s1; same "$(door s1)" 10.9.0.1:4200
 ip addr flush dev b0; halt s1; ip addr del 10.9.0.1/24 dev a0; serve s1; same "$(door s1)" 10.9.0.1:4200
-ip addr add 10.9.0.2/24 dev a0; soon grep 'has the address 10.9.0.2 now' s1.log"#,
+ip addr add 10.9.0.2/24 dev a0; soon grep 'address changed to 10.9.0.2' s1.log"#,
     );
 }
 
@@ -221,7 +221,7 @@ fn the_old_machine_of_a_server_that_has_moved_does_not_start() {
     run(
         r#"first; servers s1 s2 s3; halt s3; prismd end --data-dir=s3/data; mkdir new; cp -a s3/data new/
 serve new --serf="$(address)"; for m in s1 s2; do soon says "^s3 .*$(door new)" on $m peer ls; done; works new
-fails "runs at $(door new) already" env XDG_CONFIG_HOME=$PWD/s3 timeout 60 prismd --data-dir=s3/data --api=127.0.0.1:0"#,
+fails "already running at $(door new)" env XDG_CONFIG_HOME=$PWD/s3 timeout 60 prismd --data-dir=s3/data --api=127.0.0.1:0"#,
     );
 }
 
@@ -229,7 +229,7 @@ fails "runs at $(door new) already" env XDG_CONFIG_HOME=$PWD/s3 timeout 60 prism
 fn a_copy_of_the_only_server_does_not_start_beside_it() {
     run(
         r#"first; works s1; soon grep Readdress s1.log; halt s1; prismd end --data-dir=s1/data; mkdir copy; cp -a s1/data copy/; serve s1
-fails "runs at $(door s1) already" env XDG_CONFIG_HOME=$PWD/copy timeout 60 prismd --data-dir=copy/data --api=127.0.0.1:0 --serf="$(address)""#,
+fails "already running at $(door s1)" env XDG_CONFIG_HOME=$PWD/copy timeout 60 prismd --data-dir=copy/data --api=127.0.0.1:0 --serf="$(address)""#,
     );
 }
 
@@ -245,7 +245,7 @@ serve s3 --serf="0.0.0.0:${was#*:}" --advertise="127.0.0.1:${was#*:}"; soon says
 fn a_server_does_not_take_the_address_of_another() {
     run(
         r#"first; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls; soon says '^s1 .*leader' on s1 peer ls; own=$(door s2)
-halt s2; serve s2 --advertise="$(door s1)"; soon grep 'see its --advertise' s1.log
+halt s2; serve s2 --advertise="$(door s1)"; soon grep 'check --advertise' s1.log
 says "^s2 .*$own" on s1 peer ls; crash s3; works s1"#,
     );
 }

@@ -18,7 +18,7 @@ fn output_on_a_worker_that_is_away_is_not_taken_for_none() {
     run(r#"first; worker s1 w1; on s1 node cordon s1
 submit s1 --name sim -- 'echo step; sleep 600'; soon says step on s1 job logs sim; on s1 job logs sim --out saved
 on s1 node drain w1 --deadline 0; halt w1
-soon fails 'is away' on s1 job logs sim; ends 3 on s1 job logs sim --out saved; same "$(cat saved/0.out)" step"#);
+soon fails 'is offline' on s1 job logs sim; ends 3 on s1 job logs sim --out saved; same "$(cat saved/0.out)" step"#);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fill s1
 on s1 server join-token > token; start lacks --role=worker --name=lacks --join="$(door s1)" --token-file=token --allow-plain
 for job in a b c; do
     submit s1 --name $job --retries 1 --isolation none -- '! pwd -P | grep /lacks/'
-    soon says 'left out' on s1 explain $job
+    soon says 'is excluded' on s1 explain $job
 done
 on s1 job cancel busy; on s1 job wait a b c; says '^lacks .*FAILING' on s1 node ls
 on s1 node cordon lacks; on s1 node uncordon lacks; healthy s1 lacks"#);

@@ -23,10 +23,10 @@ for reach in --isolation=none --volume=/etc:/host:ro; do
     ends 1 as trusted job submit "${small[@]}" $reach --name own --wait -- false
     fails 'token create --allow-plain' as boss job retry own
 done
-fails 'may not' as boss token create more --allow-plain
+fails 'cannot grant' as boss token create more --allow-plain
 halt s1; serve s1 --allow-plain; as trusted job submit "${small[@]}" --isolation=none --wait -- true
-says 'caution +--allow-plain on s1.*may run them, and trusted$' on s1 info
-says 'without an end: boss, trusted' on s1 doctor -o json; lacks caution as trusted info"#,
+says 'caution +--allow-plain on s1.*can run such tasks, as can trusted$' on s1 info
+says 'never expire: boss, trusted' on s1 doctor -o json; lacks caution as trusted info"#,
     );
 }
 
@@ -39,7 +39,7 @@ as ci job submit "${small[@]}" --name long -- sleep 600; as ci sandbox create "$
 submit s1 --name other -- true
 says '^owner +ci$' on s1 job get long; says ' ci$' on s1 sandbox ls; lacks other on s1 job ls --owner ci
 on s1 token revoke "$(id_of lead)" 2> said
-says 'with it: deputy, ci' cat said; says 'work of ci goes on: 1 job and 1 sandbox' cat said
+says 'tokens it created: deputy, ci' cat said; says 'work started by ci continues: 1 job and 1 sandbox' cat said
 fails revoked as ci job ls; lacks worker on s1 server join-token --ls; says long on s1 job ls --owner "$(id_of ci)"
 on s1 job cancel long; on s1 sandbox rm box
 give old --role admin; as old token create new --role admin > new.key; as new token revoke "$(id_of old)"
@@ -94,7 +94,7 @@ fails 'quota of namespace lab' on s1 sandbox snapshot box --name two; lacks two 
 on s1 sandbox start box; on s1 sandbox snapshot rm one; on s1 sandbox snapshot box --name two
 fails 'by bootstrap' on s1 sandbox create --snapshot one
 on s1 job submit --name large --cpu 1 --memory 32Mi -- true
-on s1 namespace set lab --cpu 500m 2> said; says 'job large .* it needs 1 cpu, of 500m' cat said
+on s1 namespace set lab --cpu 500m 2> said; says 'job large .* it needs 1 cpu \(quota: 500m' cat said
 on s1 sandbox rm box unsaid"#,
     );
 }
@@ -104,13 +104,13 @@ fn finished_work_goes_by_the_rule_on_workers_too_and_the_rule_is_remembered() {
     on_both_stores(&format!(
         "{WORDS}{}",
         r#"first --keep=2s; halt s1; serve s1; says 'keeps +finished work for 2s' on s1 info
-fails 'needs a unit' on s1 namespace create archive --keep 30
+fails 'with a unit' on s1 namespace create archive --keep 30
 on s1 namespace create archive --keep forever; submit s1 --namespace archive --name stays --wait -- echo kept
 on s1 sandbox create "${small[@]}" --name box; on s1 sandbox snapshot box --name base; on s1 sandbox rm box
 worker s1 w1; on s1 node cordon s1
 job=$(submit s1 --name goes -- echo hello); on s1 job wait goes; test -e "w1/data/worker/logs/$job"
 soon test ! -e "w1/data/worker/logs/$job"
-for verb in 'job get' 'job results' 'job logs' explain; do fails 'by rule: namespace default keeps finished work for 2s' on s1 $verb goes; done
+for verb in 'job get' 'job results' 'job logs' explain; do fails 'by the retention policy: namespace default keeps finished work for 2s' on s1 $verb goes; done
 soon fails 'not used for 2s' on s1 sandbox create --snapshot base
 ends 1 on s1 events --since 1; on s1 events --verify
 same "$(on s1 job logs stays)" kept"#
@@ -131,7 +131,7 @@ on s1 job cancel long; ends 1 wait $waits; same "$(on s1 job logs short)" kept"#
 fn a_wait_tells_a_token_that_ends_from_a_job_that_fails_and_one_of_no_time_how_it_ended() {
     teams(
         r#"first; give brief; submit s1 --name long -- sleep 600; as brief job wait long 2> said & waits=$!
-soon grep 0/1 said; on s1 token revoke "$(id_of brief)"; ends 4 wait $waits; says 'the job goes on' cat said
+soon grep 0/1 said; on s1 token revoke "$(id_of brief)"; ends 4 wait $waits; says 'the job continues' cat said
 ends 124 on s1 job wait long --time-limit 0; on s1 job cancel long; ends 1 on s1 job wait long
 submit s1 --name done --wait -- true; on s1 job wait done --time-limit 0; ends 1 on s1 job wait done long --time-limit 0"#,
     );
@@ -158,9 +158,9 @@ fn purge_removes_all_of_a_stopped_node_and_nothing_else() {
     teams(
         r#"first; echo mine > s1/data/photos; worker s1 w1; on s1 sandbox create "${small[@]}"; submit s1 --wait -- echo hi
 fails 'stop it first' prismd purge --yes --data-dir=s1/data; halt w1 s1
-fails 'with --yes' prismd purge --data-dir=s1/data; test -d s1/data/store
+fails 'pass --yes' prismd purge --data-dir=s1/data; test -d s1/data/store
 for m in s1 w1; do prismd purge --yes --data-dir=$m/data; done
-same "$(ls -A s1/data)" photos; test ! -e w1/data; fails 'has no data' prismd purge --yes --data-dir=s1
+same "$(ls -A s1/data)" photos; test ! -e w1/data; fails 'is not the data directory' prismd purge --yes --data-dir=s1
 on alone run -- true; XDG_CONFIG_HOME=$PWD/s1 prismd purge --yes
 test ! -e "$XDG_STATE_HOME/prism"; test ! -e s1/prism/contexts.toml"#,
     );
@@ -172,7 +172,7 @@ fn a_sweep_whose_aggregate_never_fits_the_quota_is_refused() {
         r#"first; on s1 namespace create team --memory 128Mi
 printf 'sweep: grid\ncommand: echo {x}\nspace: {x: [1, 2]}\nresources: {cpu: 50m, memory: 32Mi}\n' > grid.yaml
 echo 'aggregate: {command: "true", resources: {memory: 1Gi}}' >> grid.yaml
-fails 'aggregate: it would never run' on s1 --namespace team sweep run grid.yaml
+fails 'aggregate: the request exceeds the quota of namespace team and would never run' on s1 --namespace team sweep run grid.yaml
 on s1 --namespace taem job ls 2> said; says 'no namespace' cat said"#,
     );
 }
@@ -205,7 +205,7 @@ fn a_namespace_stays_while_a_sandbox_of_another_is_yet_to_start_from_its_snapsho
 box=$(on s1 --namespace amber sandbox create "${small[@]}"); base=$(on s1 sandbox snapshot $box -o json | sed -n 's/.*"id": *"\([^"]*\)".*/\1/p')
 on s1 sandbox rm $box; first=$(on s1 --namespace birch sandbox create "${small[@]}")
 twin=$(on s1 --namespace birch sandbox create "${small[@]}" --snapshot $base --no-wait)
-fails "$twin is yet to start" on s1 namespace rm amber
+fails "$twin is waiting to start" on s1 namespace rm amber
 on s1 sandbox rm $first; soon says RUNNING on s1 sandbox get $twin; on s1 namespace rm amber"#,
     );
 }
@@ -230,7 +230,7 @@ done
 for round in 1 2 3 4 5; do
     takers=(); for box in a b c; do as ada sandbox snapshot $box --name $box 2> $box.said & takers+=($!); done
     wait "${takers[@]}" || true; same "$(cat ?.said | grep -c 'disk 8[78]Mi of 100Mi')" 2
-    as ada sandbox snapshot rm "$(grep -l 'start another' ?.said | cut -c 1)"
+    as ada sandbox snapshot rm "$(grep -l 'create a sandbox from it' ?.said | cut -c 1)"
 done"#,
     );
 }

@@ -46,7 +46,7 @@ resume() { ask s1 "jobs/it/logs?follow=true&format=sse&last_event_id=$id"; }
 says try1 resume; crash w1; says 'may be on node w1.*"retryable":true' resume
 offline s1 w1; says '^event: gap' resume; says try2 resume
 says '"retryable":true' ask s1 "jobs/it/logs?attempt=1&format=sse&last_event_id=$id"
-on s1 node rm w1; says '^event: gap' resume; says 'one that was removed' ask s1 'jobs/it/logs?attempt=1'"#,
+on s1 node rm w1; says '^event: gap' resume; says 'a node that was removed' ask s1 'jobs/it/logs?attempt=1'"#,
     );
 }
 

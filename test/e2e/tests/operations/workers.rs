@@ -14,9 +14,9 @@ start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
 fn the_name_of_a_worker_that_is_offline_goes_to_the_next() {
     run(r#"first; worker s1 gpu --uses 5; on s1 node cordon s1
 anew=(--role=worker --name=gpu --join="$(door s1)" --token-file=gpu.token)
-fails 'when that one is OFFLINE' prismd --data-dir=next/data "${anew[@]}"
+fails 'when that node is OFFLINE' prismd --data-dir=next/data "${anew[@]}"
 crash gpu; offline s1 gpu; start next "${anew[@]}"; works s1
-start gpu; soon grep 'out of its cluster' gpu.log"#);
+start gpu; soon grep 'no longer in its cluster' gpu.log"#);
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn a_worker_that_is_long_gone_is_forgotten_and_joins_again_with_a_token() {
     run(
         r#"first --forget-workers-after=1s; worker s1 spot --uses 5; crash spot
 soon lacks spot on s1 ca status; lacks spot on s1 node ls
-boot spot; soon grep 'forgotten.*--token-file' spot.log; lacks 'a copy' cat spot.log; halt spot
+boot spot; soon grep 'offline too long.*--token-file' spot.log; lacks 'a copy' cat spot.log; halt spot
 start spot --token-file=spot.token; healthy s1 spot"#,
     );
 }
@@ -62,7 +62,7 @@ soon on s1 sandbox exec box -- touch go; ends 7 wait $waits; same "$(xargs < sai
 fn doctor_says_when_the_worker_of_this_machine_reaches_no_server() {
     run(r#"first; worker s1 w1; export PRISM_DATA_DIR=$PWD/w1/data
 lacks worker-session prismctl doctor
-halt s1; soon says 'worker-session degraded: .*gets no work' prismctl doctor
+halt s1; soon says 'worker-session degraded: .*receives no work' prismctl doctor
 serve s1; soon lacks worker-session prismctl doctor"#);
 }
 
@@ -70,7 +70,7 @@ serve s1; soon lacks worker-session prismctl doctor"#);
 fn a_cluster_that_is_begun_beside_the_data_of_a_worker_is_warned_of() {
     run(r#"first; worker s1 w1; halt w1; mv w1/data w1/worker
 prismd --bootstrap --api=127.0.0.1:0 --data-dir=w1/server 2> new.log &
-soon grep 'is of a worker of another' new.log"#);
+soon grep 'belongs to a worker of another' new.log"#);
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_worker_that_is_sent_to_the_api_is_told_so() {
     run(
         r#"start s1 --bootstrap --serf="$(address)" --api=0.0.0.0:0; on s1 server join-token > token
 api=$(grep -o -m 1 'https://[0-9.:]*' s1.out | head -n 1)
-fails 'the port of the API' prismd --role=worker --data-dir=w --token-file=token --join="${api#https://}"
+fails 'the API port' prismd --role=worker --data-dir=w --token-file=token --join="${api#https://}"
 fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --join="$api""#,
     );
 }
@@ -107,7 +107,7 @@ fn a_worker_with_sandboxes_does_not_change_to_another_cluster() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box; on s1 sandbox exec box -- touch kept
 serve other --bootstrap --serf="$(address)"; on other server join-token > token; halt w1
-fails 'which is still there' timeout 60 prismd --data-dir=w1/data --join="$(door other)" --token-file=token
+fails 'which is still running' timeout 60 prismd --data-dir=w1/data --join="$(door other)" --token-file=token
 start w1; soon on s1 sandbox exec box -- test -e kept; on s1 sandbox rm box"#,
     );
 }
@@ -141,7 +141,7 @@ fn output_of_an_earlier_attempt_is_found_on_the_node_that_had_it() {
 submit s1 --name moves -- 'echo try $PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ] || sleep 600'
 soon says 'try 1' on s1 job logs moves --task 0; on s1 node uncordon s1; on s1 node drain w1 --deadline 0; on s1 job wait moves
 says 'try 1' on s1 job logs moves --task 0 --attempt 1
-halt w1; soon fails 'one that is away' env XDG_CONFIG_HOME=$PWD/s1 prismctl job logs moves --task 0 --attempt 1"#);
+halt w1; soon fails 'a node that is offline' env XDG_CONFIG_HOME=$PWD/s1 prismctl job logs moves --task 0 --attempt 1"#);
 }
 
 #[test]
@@ -156,7 +156,7 @@ for starts in 1 2 3; do soon eval "[ \$(grep -c connected w1.log) = $starts ]"; 
 #[test]
 fn a_join_token_is_not_passed_over_to_begin_a_cluster() {
     run(r#"first; on s1 server join-token > token
-fails 'a cluster of its own' prismd --bootstrap --data-dir=other --api=127.0.0.1:0 --token-file=token"#);
+fails 'would create a new cluster' prismd --bootstrap --data-dir=other --api=127.0.0.1:0 --token-file=token"#);
 }
 
 #[test]

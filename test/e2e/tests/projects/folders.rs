@@ -27,9 +27,9 @@ printf '#!%s\nimport own; print(own.word)\n' ~/env/bin/python > ~/env/bin/tool; 
 server; worker far; prismctl node cordon first
 head -c 40M /dev/urandom > large; ln -s large link; echo '*.log' > .gitignore; touch a.log
 it() { job 'project: .' 'python: ~/env' 'command: tool; cksum < link; ls'; }
-same "$(it 2> ~/said | xargs)" "mine $(cksum < large) large link"; grep 'sent 40' ~/said
+same "$(it 2> ~/said | xargs)" "mine $(cksum < large) large link"; grep 'uploaded 40' ~/said
 mv large other; ln -sf other link
-same "$(it 2> ~/said | xargs)" "mine $(cksum < other) link other"; ends 1 grep 'sent ' ~/said"#,
+same "$(it 2> ~/said | xargs)" "mine $(cksum < other) link other"; ends 1 grep 'uploaded ' ~/said"#,
     );
 }
 
@@ -123,7 +123,7 @@ fn a_script_finds_the_modules_that_it_finds_by_hand_or_is_refused() {
         r#"mkdir -p scripts src/lib/data; echo 'import lib.data.load' > scripts/a.py; echo 'print(7)' > src/lib/data/load.py
 (cd src/lib; git init -q; git add .; echo data > .gitignore)
 same "$(prismctl run --project . --env PYTHONPATH=$PWD/src scripts/a.py)" 7
-cd scripts; fails 'the script is scripts/a.py' prismctl run --project .. a.py"#,
+cd scripts; fails 'path is scripts/a.py' prismctl run --project .. a.py"#,
     );
 }
 

@@ -26,13 +26,13 @@ prismctl run --image $at/private -- sh -c 'test -e /private'"#,
 fn a_registry_that_lies_leaves_no_image() {
     bash(
         r#"registry; server
-fails 'another digest' prismctl image pull $at/digest
+fails 'does not match that digest' prismctl image pull $at/digest
 fails 'bytes' prismctl image pull $at/size
-fails redirects prismctl image pull $at/circle
+fails redirected prismctl image pull $at/circle
 fails escaped prismctl image pull $at/trick
 fails s390x prismctl job submit --image $at/foreign -- sh
 fails 404 prismctl job submit --image $at/absent -- sh
-fails 'another digest' prismctl run --image $at/digest -- sh
+fails 'does not match that digest' prismctl run --image $at/digest -- sh
 same "$(prismctl image ls | grep $at; find $XDG_DATA_HOME -name escaped -o -path '*/images/*' -name sh)" """#,
     );
 }
@@ -54,7 +54,7 @@ fn a_full_cache_loses_what_nobody_uses() {
 sb create --name box --image $at/one
 prismctl image pull $at/two; prismctl image pull $at/three
 kept() { same "$(prismctl image ls | grep -o '/[a-z]*:' | xargs)" '/one: /three:'; }; soon kept
-fails 'uses it' prismctl image rm $at/one
+fails 'is in use by' prismctl image rm $at/one
 touch ~/rebuilt; prismctl run --image $at/two -- sh -c 'test -e /two' "#,
     );
 }
@@ -64,7 +64,7 @@ fn a_snapshot_keeps_its_image_and_a_refused_removal_the_tag() {
     bash(
         r#"server --image-cache 1Mi; registry
 sb create --name box --image $at/one; sb snapshot box --name saved; sb rm box
-prismctl image pull $at/two; fails 'snapshot uses it' prismctl image rm $at/one; kill $!
+prismctl image pull $at/two; fails 'in use by a sandbox or snapshot' prismctl image rm $at/one; kill $!
 sb create --snapshot saved; prismctl run --image $at/one -- sh -c :"#,
     );
 }

@@ -56,7 +56,7 @@ fn their_folders_are_there_without_what_a_run_by_hand_has_left() {
     bash(
         r#"mkdir -p out/{plots,step-5} models; touch out/{plots,step-5}/old models/a.pt last.ckpt; echo models > .gitignore
 same "$(job 'project: .' 'outputs: [out, "models/*.pt", last.ckpt]' 'command: find out models; touch out/a' 2> ~/said | xargs)" 'out out/plots models'
-grep 'last.ckpt is among the outputs' ~/said
+grep 'last.ckpt matches `outputs`' ~/said
 prismctl job files it -d kept/best; touch kept/mine kept/best/old
 prismctl job files it -d kept/best 2>&1 | grep kept/best/old
 same "$(job 'project: .' 'command: ls kept')" mine"#,
@@ -68,6 +68,6 @@ fn a_moved_folder_of_the_project_is_kept_or_named() {
     bash(
         r#"mkdir data; touch data/a
 job 'project: .' 'outputs: [out]' 'command: mkdir out; mv data out; touch out/log' 2> ~/said
-test -e prism-outputs/*/out/data/a || grep 'out/data.*not kept' ~/said"#,
+test -e prism-outputs/*/out/data/a || grep 'out/data.*not saved' ~/said"#,
     );
 }

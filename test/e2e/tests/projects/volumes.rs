@@ -23,9 +23,9 @@ job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' '
 left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
 ends 1 job 'volumes: [{name: goes, size: 8Mi}]' 'command: exit 1'; left $'goes\nstays'; prismctl job rm it; soon left stays
 echo 'after: [typo]' >> it.yaml; fails typo prismctl job submit it.yaml; left stays
-fails 'not be kept' job 'volumes: [{name: a, size: 8Mi, at: out/a}]' 'outputs: [out]' 'command: ls'
+fails 'not be saved' job 'volumes: [{name: a, size: 8Mi, at: out/a}]' 'outputs: [out]' 'command: ls'
 same "$(job 'volumes: [{name: stays}]' 'command: cat stays/a')" 1
-fails 'more than its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'
+fails 'exceeds its size' job 'volumes: [{name: stays}]' 'command: for n in $(seq 600); do head -c 300k /dev/zero > stays/$n; sleep 0.1; done'
 job 'volumes: [{name: stays, size: 300Mi, keep: true}]' 'command: ls'; prismctl volume ls | grep 300Mi
 prismctl volume rm stays; left """#,
     );
@@ -45,7 +45,7 @@ fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
         r#"server; worker far; prismctl node cordon far; prismctl volume create kept --size 1Mi --node far
 echo '{job: it, command: ls, volumes: [{name: kept}]}' > it.yaml; prismctl job submit it.yaml
 kill $!; prismctl node rm far 2>&1 | grep 'volumes: kept'
-fails 'volume kept' prismctl job wait it; fails 'is gone' prismctl job retry it"#,
+fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job retry it"#,
     );
 }
 
@@ -67,6 +67,6 @@ fn tasks_find_the_node_that_has_a_path() {
 if [ $UID = 0 ]; then prismd() { exec unshare --mount sh -c 'mount -t tmpfs none sets; exec prismd "$@"' - "$@"; }; fi
 worker far --allow-plain
 job 'array: 12' 'volumes: [sets/a]' 'command: ls a'
-fails 'the node has no' job 'array: 12' 'volumes: [/srv/on-no-node]' 'command: ls'"#,
+fails 'does not exist on the node' job 'array: 12' 'volumes: [/srv/on-no-node]' 'command: ls'"#,
     );
 }

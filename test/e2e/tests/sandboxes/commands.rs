@@ -129,7 +129,7 @@ fn a_user_has_a_home_and_sudo_where_sandboxes_have_users() {
 same "$(inside 'sudo -nE A=1 printenv A')" 1
 same "$(sb exec box -- sudo -i printf '[%s]' '$HOME' "a 'b' *" '')" "[/root][a 'b' *][]"
 fails 'no user "anna"' sb exec -u anna box -- true
-inside 'touch f; chown nobody f' || { [ $UID != 0 ]; fails 'no user but root' sb exec -u user box -- true; exit; }
+inside 'touch f; chown nobody f' || { [ $UID != 0 ]; fails 'only the root user' sb exec -u user box -- true; exit; }
 as_user() { sb exec -u user box -- sh -ec "$1"; }
 inside 'mkdir -p /home/user/.config; git init -q project'; as_user 'touch ~/.config/f'; inside 'git -C project status'
 sb exec -u user -e PATH=/usr/bin:/bin box -- sudo useradd bob
@@ -269,7 +269,7 @@ fn input_for_a_command_that_is_over_is_refused() {
     with_box(
         r#"
 id=$(sb exec -d -i box -- cat); same "$(echo one | sb attach -i box $id)" one
-echo two | fails 'takes no input' sb attach -i box $id; same "$(sb logs box --exec ${id::-2})" one
+echo two | fails 'accepts no input' sb attach -i box $id; same "$(sb logs box --exec ${id::-2})" one
 "#,
     );
 }

@@ -50,7 +50,7 @@ fn a_file_that_is_written_over_meanwhile_is_an_error_and_one_that_grows_is_none(
 set -o pipefail; inside 'head -c 60000000 /dev/zero > f'
 meanwhile() { sb cp box:f - | { head -c 1 > /dev/null; inside "$1"; cat > /dev/null; }; }
 meanwhile 'echo more >> f'
-fails 'written over' meanwhile 'echo other 1<> f'
+fails 'changed while it was being read' meanwhile 'echo other 1<> f'
 cat > count.py <<'END'
 import mmap, time
 with open('f', 'r+b') as f, mmap.mmap(f.fileno(), 0) as m:
@@ -58,7 +58,7 @@ with open('f', 'r+b') as f, mmap.mmap(f.fileno(), 0) as m:
         m[0:4] = m[-4:] = n.to_bytes(4, 'big'); open('begun', 'w').close(); time.sleep(0.001)
 END
 sb cp count.py box:; sb exec -d box -- python3 count.py; inside 'until test -e begun; do sleep 0.1; done'
-fails 'written over' meanwhile 'rm begun; until test -e begun; do sleep 0.1; done'
+fails 'changed while it was being read' meanwhile 'rm begun; until test -e begun; do sleep 0.1; done'
 "#,
     );
 }
@@ -176,14 +176,19 @@ fn uploads_and_second_names_keep_to_the_disk_limit() {
     let server = with_box(
         r#"sb create --name small --disk 20Mi
 mkdir -p p; head -c 25M /dev/urandom > p/a; ln p/a p/b; echo last > p/z
-fails 'no room' sb cp p small:; same "$(sb exec small -- ls p)" z"#,
+fails 'not enough space' sb cp p small:; same "$(sb exec small -- ls p)" z"#,
     );
     let put = |name: &str, mib: usize| {
         let path = format!("/api/v1/sandboxes/small/files?path={name}");
         server.api().send("PUT", &path, &[], &vec![1; mib << 20])
     };
     put("one", 12).expect(200);
-    assert!(put("two", 12).expect(400).text().contains("no room"));
+    assert!(
+        put("two", 12)
+            .expect(400)
+            .text()
+            .contains("not enough space")
+    );
     put("one", 13).expect(200);
 }
 

@@ -22,7 +22,7 @@ fn at_the_end_of_its_time_programs_save_their_work_and_it_can_be_had() {
         r#"
 inside 'trap "sleep 0.3; echo saved | tee f; exit" TERM; touch up; sleep 600 & wait' > said 2>&1 &
 soon inside 'test -e up'; sb extend box 1s; wait
-grep saved said; grep 'time is over' said
+grep saved said; grep 'lifetime expired' said
 sb start box; same "$(inside 'cat f')" saved
 "#,
     );
@@ -35,7 +35,7 @@ fn above_the_disk_limit_writes_fail_and_nothing_is_lost() {
 sb rm box; sb create --name box --disk 20Mi; inside 'echo work > f; sleep 600 &'
 fails 'disk is full' inside 'head -c 30000000 /dev/zero > large'
 soon fails 'disk is full' inside 'echo more > small'
-head -c 100000 /dev/urandom > more; fails 'no room' sb cp more box:
+head -c 100000 /dev/urandom > more; fails 'not enough space' sb cp more box:
 inside 'rm large'; inside 'echo more > small; grep work f; pgrep sleep'
 "#,
     );
@@ -190,7 +190,7 @@ fn a_snapshot_stays_while_a_sandbox_waits_to_start_from_it() {
     with_box(
         r#"
 sb snapshot box --name base; sb create --name twin --queue --snapshot base --memory 900Gi --no-wait
-fails 'yet to start' sb snapshot --rm base
+fails 'waiting to start' sb snapshot --rm base
 sb rm twin; sb snapshot --rm base
 "#,
     );

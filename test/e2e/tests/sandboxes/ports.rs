@@ -10,7 +10,7 @@ head -c 9000000 /dev/urandom > f; sb cp f box:; inside 'python3 -m http.server 8
 prismctl sandbox forward box 0:80 > at 2> said & soon test -s at
 get() { python3 -c "import urllib.request as r; r.urlretrieve('http://$(cut -d ' ' -f 1 at)/f', 'got')" && cmp f got; }
 soon get; get; get
-sb rm box; ends 1 wait $!; grep 'does not run' said
+sb rm box; ends 1 wait $!; grep 'is not running' said
 "#,
     );
 }

@@ -24,7 +24,7 @@ fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
             "{}",
             told.stdout
         );
-        assert!(told.stderr.contains("only what failed"), "{}", told.stderr);
+        assert!(told.stderr.contains("only the failures"), "{}", told.stderr);
         place.write(
             "sum.sh",
             r#"echo "{\"done\": $(grep -o done results.json | wc -l)}""#,

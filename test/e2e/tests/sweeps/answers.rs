@@ -93,7 +93,7 @@ fn mistakes_are_named() {
             "write {args}",
         ),
         ("say val_acc 1", String::new(), 3, "did you mean val_acc?"),
-        ("say acc 1", format!("{rule}}}}}"), 2, "which way is better"),
+        ("say acc 1", format!("{rule}}}}}"), 2, "needs direction"),
         (
             "say acc 1; say los 1",
             format!("{rule}, direction: minimize}}}}"),
@@ -130,7 +130,8 @@ fn nested_fields_are_columns_and_a_best_that_was_stopped_is_told_as_such() {
         told.stdout
     );
     assert!(
-        told.stderr.contains("ran to their end beam 0 is best"),
+        told.stderr
+            .contains("among completed beams, beam 0 is best"),
         "{}",
         told.stderr
     );
@@ -205,11 +206,11 @@ fn what_keeps_an_early_stop_from_working_is_said() {
         0,
     );
     assert!(
-        few.contains("line 2 with acc, and the first rung is at line 10"),
+        few.contains("2 lines with acc, but the first rung is at line 10"),
         "{few}"
     );
     let held = said("sleep 600", "{after: 1s}", 3);
-    assert!(held.contains("flushed"), "{held}");
+    assert!(held.contains("flush after each line"), "{held}");
 }
 
 #[test]
@@ -267,9 +268,9 @@ fn parameters_that_do_not_reach_the_script_are_named_before_and_after() {
     place.write("beam.sh", r#"echo '{"acc": 1}'"#);
     let said = place.ctl(&["run", &file]).expect(0).stderr;
     for part in [
-        "does not seem to get lr, batch",
-        "once an epoch",
-        "acc is the same whatever",
+        "does not seem to receive lr, batch",
+        "once per epoch",
+        "acc does not change with",
     ] {
         assert!(said.contains(part), "{said}");
     }
@@ -283,7 +284,7 @@ search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
     let file = written(&place, "say acc $X # {args}", more);
     let ran = place.ctl(&["run", &file]).expect(0);
     assert!(
-        ran.stderr.contains("seem to get n, seed:"),
+        ran.stderr.contains("seem to receive n, seed:"),
         "{}",
         ran.stderr
     );
@@ -304,7 +305,7 @@ fn a_summary_on_standard_error_and_a_parameter_without_effect_are_named() {
     for part in [
         "9 on its standard error",
         "PRISM_PARAM_WD",
-        "the same whatever wd is",
+        "does not change with wd,",
     ] {
         assert!(ran.stderr.contains(part), "{}", ran.stderr);
     }
@@ -323,7 +324,7 @@ fn a_beam_that_a_budget_cut_off_is_still_named_after_the_sweep_went_on() {
     };
     let compared = || place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stderr;
     for said in [said("5s"), said("1h"), compared()] {
-        assert!(said.contains("less done than others: beam 0;"), "{said}");
+        assert!(said.contains("partial results: beam 0;"), "{said}");
     }
 }
 
@@ -348,7 +349,11 @@ fn a_beam_that_misnames_its_metric_is_named_whatever_else_was_said_and_after_an_
         "job: n\nafter: [s]\ncommand: echo {s.aggregate.q}\n",
     );
     let next = place.ctl(&["run", &next]);
-    assert!(next.stderr.contains("stays as it is"), "{}", next.stderr);
+    assert!(
+        next.stderr.contains("is not substituted"),
+        "{}",
+        next.stderr
+    );
 }
 
 #[test]
@@ -363,7 +368,7 @@ aggregate: 'grep -q withdrawn results.json # {x}'";
         .ctl(&["run", &written(&place, script, more), "-o", "json"])
         .expect(0);
     assert!(
-        ran.stderr.contains("stay as they are in the aggregate"),
+        ran.stderr.contains("are not substituted in the aggregate"),
         "{}",
         ran.stderr
     );
@@ -383,10 +388,7 @@ else trap 'touch meet/stopped; exit' TERM; until [ -e meet/first ]; do sleep 0.1
         .ctl(&["run", &written(&place, script, more)])
         .expect(3)
         .stderr;
-    assert!(
-        said.contains("no beam ran to its end with a value"),
-        "{said}"
-    );
+    assert!(said.contains("no beam completed with a value"), "{said}");
 }
 
 #[test]
@@ -429,7 +431,7 @@ fn a_point_that_a_full_search_has_no_room_for_starts_nothing_anew() {
         "space: {a: [0.90, 1], x: {choice: [1], when: {a: 0.9}}}",
     );
     let said = place.ctl(&["run", &file]).expect(2).stderr;
-    assert!(said.contains("spells that 0.90"), "{said}");
+    assert!(said.contains("spells it 0.90"), "{said}");
 }
 
 #[test]
@@ -439,7 +441,7 @@ fn a_value_that_only_an_earlier_attempt_printed_is_missed_as_such() {
     let sweep = run(&place, &written(&place, script, "retries: 1"), 3);
     let said = sweep["message"].to_string();
     assert!(
-        said.contains("with acc in its attempt 2, and only the last"),
+        said.contains("with acc in attempt 2, and only the last"),
         "{said}"
     );
 }

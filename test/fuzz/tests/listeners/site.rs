@@ -194,14 +194,14 @@ impl Site {
     pub fn said(&self) {
         let log = self.server.log();
         for words in [
-            "a connection of a member is refused",
-            "it speaks no protocol of ours",
-            "a node is not let in",
-            "a certificate is not renewed",
-            "a node of another version is not let in",
-            "a worker's connection is over",
+            "refused a cluster connection",
+            "the peer offered no Prism protocol",
+            "rejected a join request",
+            "rejected a certificate renewal",
+            "rejected a node with an incompatible version",
+            "worker disconnected",
             "a gossip datagram was refused",
-            "a connection to the API is refused",
+            "refused a connection to the API",
             "denied",
         ] {
             assert!(log.contains(words), "the log does not say: {words}");

@@ -149,7 +149,11 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
     assert_eq!(w.job(job).best().unwrap().point, r#"{"x":1}"#);
     assert_eq!(point(&w, job, 0)["x"], 599);
     let fewer = w.job(job).spec().extended(&grid(2), Keep::OnlyItsOwn);
-    assert!(fewer.unwrap_err().contains(r#"lacks the point {"x":1}"#));
+    assert!(
+        fewer
+            .unwrap_err()
+            .contains(r#"no longer includes the point {"x":1}"#)
+    );
 }
 
 #[test]

@@ -1,108 +1,111 @@
-//! Tokens, events, images, health and explanations on the wire.
+//! API types for tokens, events, images, health checks and explanations.
 
 use prism_types::{Name, Noun, Outcome, Reason, TimeMs, TokenId, Verb};
 use serde_json::Value;
 
 words! {
-    /// What a token may do; each role may do what the ones before it may.
+    /// A token's role. Each role includes the permissions of the roles before it.
     pub enum Role {
-        /// Look.
+        /// Read-only access.
         Viewer = "viewer",
         /// Run jobs, sweeps and sandboxes.
         Submitter = "submitter",
-        /// Run the machines: nodes, images.
+        /// Manage nodes and images.
         Operator = "operator",
-        /// Hand out tokens.
+        /// Manage tokens and access.
         Admin = "admin",
     }
 }
 
 wire! {
-    /// A token to make.
+    /// Request to create a token.
     #[request]
     pub struct TokenCreate {
-        /// What it is for.
+        /// Name that describes the credential's purpose.
         pub name: String,
-        /// What it may do.
+        /// Granted role.
         pub role: Role,
-        /// Only in these namespaces; in all when left out.
+        /// Allowed namespaces. Default: all.
         pub namespaces: Option<Vec<Name>>,
-        /// Only to these things; to all when left out.
+        /// Allowed resource types. Default: all.
         pub resources: Option<Vec<Noun>>,
-        /// Only so; in every way that the role allows when left out.
+        /// Allowed actions. Default: all that the role permits.
         pub verbs: Option<Vec<Verb>>,
-        /// How long it is good, such as `90d`; for ever when left out.
+        /// Lifetime, such as `90d`. By default the token never expires.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub expires_in: Option<String>,
-        /// Whether it may run jobs with `isolation: none` or `volumes`, which have the rights of a node's own account.
+        /// Whether the holder may use `isolation: none` and host volumes, which grant the
+        /// privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
     }
 
     /// A token, without its secret.
     pub struct TokenView {
-        /// Its id.
+        /// Unique ID.
         pub id: TokenId,
-        /// What it is for.
+        /// Name that describes the credential's purpose.
         pub name: String,
-        /// What it may do.
+        /// Granted role.
         pub role: Role,
-        /// Only in these namespaces; `null`: in all.
+        /// Allowed namespaces; `null` means all.
         pub namespaces: Option<Vec<Name>>,
-        /// Only to these things; `null`: to all.
+        /// Allowed resource types; `null` means all.
         pub resources: Option<Vec<Noun>>,
-        /// Only so; `null`: in every way that the role allows.
+        /// Allowed actions; `null` means all that the role permits.
         pub verbs: Option<Vec<Verb>>,
-        /// Whether it may run jobs with `isolation: none` or `volumes`, which have the rights of a node's own account.
+        /// Whether the holder may use `isolation: none` and host volumes, which grant the
+        /// privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
-        /// Name of the token that made it, if that is known.
+        /// Name of the creator's token, if known.
         pub owner: Option<String>,
-        /// Id of that token.
+        /// ID of the creator's token.
         pub owner_token: Option<TokenId>,
-        /// When it was made.
+        /// Creation time.
         pub created: TimeMs,
-        /// Until when it is good; `null`: for ever.
+        /// Expiry time; `null` if the token never expires.
         pub expires: Option<TimeMs>,
     }
 
-    /// A new token; the only time that its text is shown.
+    /// A new token. This is the only response that includes its secret.
     pub struct TokenCreated {
-        /// Its id.
+        /// Unique ID.
         pub id: TokenId,
-        /// The text to send as `Authorization: Bearer`; kept nowhere. `null` when this answers a repeated request.
+        /// Value for `Authorization: Bearer`. The server does not store it, so a replayed request
+        /// returns `null`.
         pub token: Option<String>,
-        /// What it is for.
+        /// Name that describes the credential's purpose.
         pub name: String,
-        /// What it may do.
+        /// Granted role.
         pub role: Role,
-        /// Only in these namespaces; `null`: in all.
+        /// Allowed namespaces; `null` means all.
         pub namespaces: Option<Vec<Name>>,
-        /// Only to these things; `null`: to all.
+        /// Allowed resource types; `null` means all.
         pub resources: Option<Vec<Noun>>,
-        /// Only so; `null`: in every way that the role allows.
+        /// Allowed actions; `null` means all that the role permits.
         pub verbs: Option<Vec<Verb>>,
-        /// Until when it is good; `null`: for ever.
+        /// Expiry time; `null` if the token never expires.
         pub expires: Option<TimeMs>,
     }
 
-    /// Something that happened.
+    /// An entry in the event log.
     pub struct EventView {
-        /// Its number; grows without end. Pass it as `since` to go on after it.
+        /// Increasing sequence number. Pass it as `since` to get later events.
         pub seq: u64,
-        /// When.
+        /// Time of the event.
         pub at: TimeMs,
-        /// What, such as `job.completed`.
+        /// Event kind, such as `job.completed`.
         pub kind: String,
-        /// To what: an id.
+        /// ID of the affected resource.
         pub subject: String,
-        /// For people.
+        /// Human-readable description.
         pub message: String,
-        /// Why, if it went wrong.
+        /// Failure reason, if any.
         pub reason: Option<Reason>,
-        /// In which namespace, if it belongs to one.
+        /// Namespace of the event, if any.
         pub namespace: Option<Name>,
-        /// Who did it, of an audit event.
+        /// Caller details, for audit events.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub audit: Option<AuditView>,
     }
@@ -111,131 +114,131 @@ wire! {
     pub struct EventPage {
         /// The events, oldest first.
         pub items: Vec<EventView>,
-        /// Pass it as `cursor` to go on; `null` at the end.
+        /// Value to pass as `cursor` for the next page; `null` on the last page.
         pub next: Option<String>,
-        /// Present if events after `since` or the cursor were removed by the rule for keeping.
+        /// Present if the retention policy deleted events after `since` or the cursor.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub removed: Option<RemovedEvents>,
     }
 
-    /// The events that were removed from the namespaces asked about, of whatever kind.
+    /// Summary of the events of all kinds deleted from the requested namespaces.
     pub struct RemovedEvents {
-        /// How many, ever.
+        /// Total number of deleted events.
         pub count: u64,
-        /// The greatest of their numbers.
+        /// Highest deleted sequence number.
         pub last: u64,
-        /// When some were removed last.
+        /// Time of the latest deletion.
         pub at: TimeMs,
     }
 
-    /// Who changed something through the API, and from where.
+    /// Audit record of a change made through the API.
     pub struct AuditView {
-        /// Id of the token, if it was one.
+        /// ID of the caller's token, if one was used.
         pub token: Option<TokenId>,
         /// Name of the token or of the certificate.
         pub actor: String,
-        /// What was asked for, as in the table of routes.
+        /// Name of the API operation.
         pub op: String,
         /// Remote address.
         pub from: String,
-        /// Id of the request, as in the server's log.
+        /// Request ID, as in the server log.
         pub request_id: String,
-        /// Whether it was carried out; what was refused is not kept.
+        /// Whether the change was applied. Rejected requests are not recorded.
         pub outcome: Outcome,
-        /// SHA-256 of the audit event before, as it is stored, in hexadecimal digits.
+        /// SHA-256 of the previous stored audit event, in hex.
         pub prev: String,
     }
 
-    /// What a look through all audit events found.
+    /// Result of verifying the audit log.
     pub struct AuditCheck {
-        /// Whether each follows from the one before, and none is missing.
+        /// Whether the hash chain is intact and complete.
         pub ok: bool,
-        /// How many there are; the oldest are removed with age.
+        /// Number of retained audit events.
         pub events: u64,
-        /// How many were removed so.
+        /// Number of audit events deleted because of their age.
         pub removed: Option<u64>,
-        /// Number of the first.
+        /// Sequence number of the first event.
         pub first: Option<u64>,
-        /// Number of the last.
+        /// Sequence number of the last event.
         pub last: Option<u64>,
-        /// SHA-256 of the last; keep it elsewhere to know later that the log was not replaced as a whole.
+        /// SHA-256 of the last event. Store it elsewhere to detect a replacement of the whole log.
         pub head: String,
-        /// Number of the event at which it breaks.
+        /// Sequence number at which verification failed.
         pub broken_at: Option<u64>,
-        /// In what way.
+        /// Description of the verification failure.
         pub why: Option<String>,
     }
 
-    /// An image to load from the file system of a node's host.
+    /// Request to load an image from a node's file system.
     #[request]
     pub struct ImageLoad {
-        /// An OCI archive or layout directory, absolute.
+        /// Absolute path of an OCI archive or layout directory.
         pub path: String,
-        /// What to call it; as the archive says unless said.
+        /// Image name. Default: the name in the archive.
         pub name: Option<String>,
-        /// Which node, by name or id; all that are connected unless said.
+        /// Node name or ID. Default: all connected nodes.
         pub node: Option<String>,
     }
 
-    /// An image on the nodes.
+    /// An image stored on one or more nodes.
     pub struct ImageView {
-        /// Its name.
+        /// Image name.
         pub name: String,
-        /// Nodes that have it.
+        /// Nodes that have the image.
         pub nodes: Vec<String>,
     }
 
-    /// Whether this server lives and is ready.
+    /// Liveness and readiness of a server.
     pub struct HealthView {
-        /// It answers.
+        /// Whether the server is responding.
         pub live: bool,
-        /// It can take work.
+        /// Whether the server can accept work.
         pub ready: bool,
-        /// Why it is not ready, one sentence each.
+        /// Reasons why the server is not ready.
         pub reasons: Vec<String>,
-        /// Prism's version.
+        /// Prism version.
         pub version: String,
     }
 
-    /// Why a thing is as it is.
+    /// Explanation of a resource's state or an error code.
     pub struct ExplainView {
-        /// What was asked about.
+        /// The resource or code being explained.
         pub subject: String,
         /// `job`, `task`, `sandbox`, `node` or `code`.
         pub kind: String,
-        /// Its state.
+        /// Current state.
         pub status: String,
-        /// One sentence: why.
+        /// One-sentence explanation.
         pub summary: String,
-        /// What to do next; may be empty.
+        /// Suggested next step; may be empty.
         pub advice: String,
-        /// Each node and why it can or cannot take it.
+        /// Scheduling assessment of each node.
         pub candidates: Vec<CandidateView>,
-        /// More, depending on the kind; an object.
+        /// Object with further details, depending on `kind`.
         pub details: Value,
     }
 
-    /// A node as a place for something.
+    /// A node considered for scheduling.
     pub struct CandidateView {
-        /// Its name.
+        /// Node name.
         pub node: String,
-        /// Whether it can take it now.
+        /// Whether the node can run the work now.
         pub fits: bool,
-        /// Its score, lower is better.
+        /// Scheduling score; lower is better.
         pub score: Option<f64>,
-        /// Why not, with the numbers.
+        /// Why the work does not fit.
         pub reason: Option<String>,
     }
 }
 
 impl Role {
-    /// Whether it may do what `needed` may.
+    /// Whether this role includes the permissions of `needed`.
     pub fn satisfies(self, needed: Self) -> bool {
         self >= needed
     }
 }
 
-/// The id of a token whose whole text stands where that is wanted; any other text as it is.
+/// Returns the ID if `text` is a full token, and otherwise `text` unchanged.
 pub fn without_secret(text: &str) -> &str {
     let parts = text.trim().strip_prefix("pt_");
     let parts = parts.and_then(|rest| rest.split_once('_'));

@@ -1,19 +1,19 @@
-//! Cluster and nodes on the wire.
+//! API types for the cluster and its nodes.
 
 use prism_types::{Labels, Name, NodeId, NodeState, Resources, TimeMs};
 
 use crate::TaskCounts;
 
 words! {
-    /// What the servers' gossip says of one: a hint.
+    /// A server's state according to gossip. Advisory only.
     pub enum GossipState {
-        /// It answers.
+        /// The server responds.
         Alive = "alive",
-        /// It did not answer, and may yet.
+        /// The server missed a probe and may still respond.
         Suspect = "suspect",
-        /// It is not heard of any more.
+        /// The server is unreachable.
         Failed = "failed",
-        /// It said that it goes.
+        /// The server announced that it was leaving.
         Left = "left",
     }
 }
@@ -21,65 +21,66 @@ words! {
 wire! {
     /// Nodes by state.
     pub struct NodeCounts {
-        /// All that are known.
+        /// All known nodes.
         pub total: u32,
-        /// Their lease is fresh.
+        /// Nodes with a current lease.
         pub healthy: u32,
-        /// Their lease is late.
+        /// Nodes with an overdue heartbeat.
         pub suspect: u32,
-        /// Their lease ran out.
+        /// Nodes whose lease expired.
         pub offline: u32,
-        /// Take no new work by request.
+        /// Nodes that were closed to new work.
         pub cordoned: u32,
     }
 
-    /// A node that does not answer.
+    /// An unresponsive node.
     pub struct MissingNode {
-        /// Its id.
+        /// Unique ID.
         pub id: NodeId,
-        /// Its name.
+        /// Node name.
         pub name: String,
-        /// `SUSPECT`: late; `OFFLINE`: given up, and its work given to others.
+        /// `SUSPECT` if a heartbeat is overdue; `OFFLINE` if the lease expired and the node's work
+        /// was rescheduled.
         pub state: NodeState,
-        /// When it was found to be so.
+        /// Time at which the node entered this state.
         pub since: TimeMs,
-        /// When it was last heard of; `null` if not since this server leads.
+        /// Time of the last heartbeat; `null` if the current leader has received none.
         pub last_heartbeat: Option<TimeMs>,
     }
 
-    /// The cluster in one answer.
+    /// Summary of the cluster.
     pub struct ClusterInfo {
-        /// Name of the server that answers.
+        /// Name of the responding server.
         pub name: String,
-        /// Prism's version on it.
+        /// Prism version.
         pub version: String,
-        /// Name of the leading server.
+        /// Name of the leader.
         pub leader: Option<String>,
         /// Number of servers.
         pub servers: u32,
         /// Nodes by state.
         pub nodes: NodeCounts,
-        /// The nodes that do not answer, by name.
+        /// Unresponsive nodes, sorted by name.
         #[serde(default)]
         pub missing: Vec<MissingNode>,
-        /// Jobs that are not over, sweeps included.
+        /// Number of active jobs, including sweeps.
         pub jobs_active: u32,
-        /// All jobs that are known, sweeps included.
+        /// Number of all jobs, including sweeps.
         pub jobs_total: u32,
-        /// Tasks of the jobs that are not over.
+        /// Task counts of the active jobs.
         pub tasks: TaskCounts,
-        /// Sandboxes that are not over.
+        /// Number of active sandboxes.
         pub sandboxes: u32,
         /// Capacity of the nodes that are not offline.
         pub capacity: Resources,
-        /// What of it is given away.
+        /// Resources allocated to work.
         pub allocated: Resources,
-        /// What a namespace keeps of finished work, unless it has a rule of its own; for a token of one namespace, what that keeps.
+        /// Default retention policy. A token limited to one namespace gets that namespace's policy.
         pub retention: Option<crate::RetentionView>,
-        /// For an administrator of all namespaces: what a careful one would change, a sentence each.
+        /// Configuration warnings. Returned only to administrators of all namespaces.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cautions: Option<Vec<String>>,
-        /// Whether whoever asks has the right to plain tasks and to folders of a node.
+        /// Whether the caller may run unsandboxed tasks and mount host directories.
         pub allow_plain: Option<bool>,
         /// Revision of the store.
         pub revision: u64,
@@ -91,117 +92,119 @@ wire! {
 
     /// A server of the cluster.
     pub struct MemberView {
-        /// Its name.
+        /// Server name.
         pub name: String,
-        /// Where its API is.
+        /// API address.
         pub address: String,
-        /// Whether it leads.
+        /// Whether this server is the leader.
         pub leader: bool,
-        /// Prism's version on it.
+        /// Prism version.
         pub version: String,
-        /// When it started.
+        /// Start time.
         pub started: TimeMs,
     }
 
-    /// A server, as the configuration of the cluster's state has it.
+    /// A server in the cluster's replication configuration.
     pub struct PeerView {
-        /// Its number there.
+        /// Peer number.
         pub number: u64,
-        /// The node.
+        /// Node ID.
         pub id: Option<NodeId>,
-        /// Its name.
+        /// Server name.
         pub name: Option<Name>,
-        /// Where the other servers and the workers reach it.
+        /// Address that other servers and workers connect to.
         pub address: String,
-        /// Whether it leads.
+        /// Whether this server is the leader.
         pub leader: bool,
-        /// Whether it votes; one that does not is still learning.
+        /// Whether the server is a voter. Non-voters are still catching up.
         pub voter: bool,
-        /// Entries that it does not have yet; `null` when it was not heard of since this leader leads.
+        /// Replication lag in log entries; `null` if the current leader has had no contact.
         pub behind: Option<u64>,
-        /// How long ago it was heard of, milliseconds; `null` when it was not since this leader leads.
+        /// Milliseconds since the last contact; `null` if the current leader has had none.
         pub heard_ms: Option<u64>,
-        /// What gossip says of it: a hint; `null` when it says nothing.
+        /// Advisory gossip state; `null` if unknown.
         pub gossip: Option<GossipState>,
-        /// How long it takes to answer the leader's probes, microseconds; `null` when that is not known, and of the leader.
+        /// Round-trip time from the leader in microseconds; `null` if unknown and for the leader
+        /// itself.
         pub round_trip_us: Option<u64>,
-        /// Why it is not taken out of the cluster by rule, if it is gone; `null` while it is there.
+        /// Why an unreachable server has not been removed automatically; `null` while it is
+        /// reachable.
         pub stays: Option<String>,
     }
 
-    /// A key for gossip to give to all servers.
+    /// Request to install a gossip key on all servers.
     #[request]
     pub struct GossipKeyInstall {
-        /// The key as `pk1.KEY.CHECK`; a new one is made when left out.
+        /// Key in the form `pk1.KEY.CHECK`. By default a new key is generated.
         pub key: Option<String>,
     }
 
-    /// The keys that the servers' gossip is sealed with, by their names.
+    /// The gossip encryption keyring, without the secrets.
     pub struct GossipKeysView {
-        /// Grows by one with each change.
+        /// Counter that increases by one with each change.
         pub revision: u64,
-        /// The keys; the first one seals.
+        /// The keys, primary key first.
         pub keys: Vec<GossipKeyView>,
-        /// Each server with the keys that it has said to have.
+        /// The keys that each server reports.
         pub servers: Vec<GossipHolderView>,
     }
 
     /// A key, without its secret.
     pub struct GossipKeyView {
-        /// Its name.
+        /// Key ID.
         pub id: String,
-        /// Whether it is the one that seals.
+        /// Whether this key encrypts outgoing gossip.
         pub primary: bool,
-        /// How many servers have said that they have it.
+        /// Number of servers that report having the key.
         pub have: u32,
     }
 
-    /// A server, and which keys it has.
+    /// The gossip keys on one server.
     pub struct GossipHolderView {
-        /// The node.
+        /// Node ID.
         pub id: NodeId,
-        /// Its name.
+        /// Server name.
         pub name: Option<Name>,
-        /// The names of its keys, the one that it seals with first; `null` when it did not answer.
+        /// Key IDs, primary key first; `null` if the server did not respond.
         pub keys: Option<Vec<String>>,
     }
 
-    /// What became of a piece of a backup, and of the whole after its last one.
+    /// Progress of a backup upload and, after the last chunk, the result of the restore.
     pub struct RestoreView {
-        /// Bytes that have come so far.
+        /// Bytes received so far.
         pub received: u64,
-        /// Whether it was the last piece, and the backup is restored.
+        /// Whether the restore is complete.
         pub restored: bool,
-        /// The cluster that it was a backup of.
+        /// ID of the cluster that was backed up.
         pub cluster: Option<String>,
-        /// The revision of that cluster's state.
+        /// Store revision of the backup.
         pub revision: Option<u64>,
-        /// Jobs, sweeps included.
+        /// Number of restored jobs, including sweeps.
         pub jobs: Option<u32>,
-        /// Tasks that were on nodes, and are tried again.
+        /// Number of tasks that were on nodes and will be retried.
         pub retried: Option<u32>,
-        /// Sandboxes that ran, and are over.
+        /// Number of sandboxes that were running and are now marked as finished.
         pub ended: Option<u32>,
-        /// Events.
+        /// Number of restored events.
         pub events: Option<u32>,
     }
 
-    /// What the nodes have and what is given away.
+    /// Capacity and allocation across the cluster.
     pub struct ClusterResources {
         /// Capacity of the nodes that are not offline.
         pub capacity: Resources,
-        /// What of it is given away.
+        /// Resources allocated to work.
         pub allocated: Resources,
-        /// The rest.
+        /// Unallocated resources.
         pub free: Resources,
-        /// Each node, with what it measured last.
+        /// Resources and latest measurements of each node.
         pub nodes: Vec<NodeResources>,
-        /// Those of them that do not answer, by name. Nobody waits for them.
+        /// Unresponsive nodes, sorted by name.
         #[serde(default)]
         pub missing: Vec<MissingNode>,
     }
 
-    /// What a node is.
+    /// A node's hardware and software.
     pub struct NodeFactsView {
         /// Operating system.
         pub os: String,
@@ -209,25 +212,25 @@ wire! {
         pub kernel: String,
         /// Machine architecture.
         pub arch: String,
-        /// Logical processors.
+        /// Number of logical CPUs.
         pub cpus: u32,
         /// Physical memory, bytes.
         pub memory_bytes: u64,
-        /// Size of the file system of its data, bytes.
+        /// Size of the data directory's file system in bytes.
         pub disk_bytes: u64,
-        /// Prism's version on it.
+        /// Prism version.
         pub version: String,
         /// Host name.
         pub hostname: String,
-        /// Whether sandboxes work and what is missing, one line each.
+        /// Sandbox support and missing features, one per line.
         pub sandbox: Vec<String>,
-        /// Whether plain, unisolated tasks are allowed.
+        /// Whether the node allows unsandboxed tasks.
         pub allow_plain: bool,
     }
 
-    /// What a node measures; `null` where its host does not tell.
+    /// A node's measurements. Unavailable values are `null`.
     pub struct NodeReadings {
-        /// Busy share of all processors, 0 to 1.
+        /// Utilisation across all CPUs, from 0 to 1.
         pub cpu: Option<f64>,
         /// Load averages over 1, 5 and 15 minutes.
         pub load: Option<[f64; 3]>,
@@ -239,109 +242,112 @@ wire! {
         pub disk_used: Option<u64>,
         /// Size of the disk, bytes.
         pub disk_total: Option<u64>,
-        /// Tasks that run now.
+        /// Number of running tasks.
         pub running: u32,
-        /// Tasks in the node's own queue.
+        /// Number of tasks in the node's local queue.
         pub waiting: u32,
-        /// Sandboxes that live now.
+        /// Number of active sandboxes.
         pub sandboxes: u32,
-        /// Whether the pressure guard refuses new work.
+        /// Whether the node refuses new work because of memory or disk pressure.
         pub pressure: bool,
     }
 
-    /// How far a node is emptied.
+    /// Progress of a node drain.
     pub struct DrainView {
-        /// `waiting`: what has started may end by itself; `stopping`: past the deadline; `done`: nothing is left.
+        /// `waiting` while running work may finish, `stopping` after the deadline, and `done` when
+        /// the node is empty.
         pub phase: String,
-        /// Asked for.
+        /// Time at which the drain was requested.
         pub since: TimeMs,
-        /// When what still runs is stopped; `null`: never.
+        /// Time at which remaining work is stopped; `null` if there is no deadline.
         pub deadline: Option<TimeMs>,
-        /// Tasks that are still there.
+        /// Number of remaining tasks.
         pub tasks: u32,
-        /// Sandboxes that are still there.
+        /// Number of remaining sandboxes.
         pub sandboxes: u32,
     }
 
-    /// A change of a node's labels.
+    /// Request to change a node's labels.
     #[request]
     pub struct LabelsBody {
-        /// Labels that it gets; they count above those that it gives itself.
+        /// Labels to set. They override the node's own labels.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub set: Option<Labels>,
-        /// Keys of those that it loses.
+        /// Keys of the labels to remove.
         pub remove: Option<Vec<String>>,
     }
 
-    /// How a node is to be emptied.
+    /// Request to drain a node.
     #[request]
     pub struct DrainBody {
-        /// How long what runs may go on, such as `10m`, `0` for not at all, or `none` for until it ends by itself; 1 h when left out.
+        /// Time allowed for running work, such as `10m`. `0` stops it immediately and `none` waits
+        /// indefinitely. Default: `1h`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub deadline: Option<String>,
     }
 
     /// A node.
     pub struct NodeView {
-        /// Its id.
+        /// Unique ID.
         pub id: NodeId,
-        /// Its name.
+        /// Node name.
         pub name: String,
-        /// By its lease.
+        /// State of the node's lease.
         pub state: NodeState,
-        /// Whether it takes no new work by request.
+        /// Whether the node was closed to new work.
         pub cordoned: bool,
-        /// Why jobs keep away from it, if they do for what has failed there.
+        /// Explanation, if jobs avoid the node because of task failures there.
         pub failing: Option<String>,
-        /// How far it is emptied; `null` when nobody asked for that.
+        /// Drain progress; `null` if no drain was requested.
         pub drain: Option<DrainView>,
-        /// Its labels.
+        /// Key-value labels.
         pub labels: Labels,
-        /// What it offers.
+        /// Total schedulable resources.
         pub capacity: Resources,
-        /// What of it is given away.
+        /// Resources allocated to work.
         pub allocated: Resources,
-        /// What it is; `null` while it is not connected.
+        /// Hardware and software; `null` while disconnected.
         pub facts: Option<NodeFactsView>,
-        /// What it measures; `null` while it is not connected.
+        /// Latest measurements; `null` while disconnected.
         pub readings: Option<NodeReadings>,
-        /// Round trip between it and the server that leads, milliseconds; `null` for the leader's own node, and until it was measured.
+        /// Round-trip time to the leader in milliseconds; `null` until measured and for the
+        /// leader's own node.
         pub rtt_ms: Option<f64>,
-        /// When it was last heard of; `null` if not since this server started.
+        /// Time of the last heartbeat; `null` if there was none since this server started.
         pub last_heartbeat: Option<TimeMs>,
-        /// When its session began; `null` while it is not connected.
+        /// Start of the current session; `null` while disconnected.
         pub connected: Option<TimeMs>,
     }
 
-    /// What a node has and what is given away.
+    /// Capacity and allocation of one node.
     pub struct NodeResources {
-        /// Its id.
+        /// Unique ID.
         pub id: NodeId,
-        /// Its name.
+        /// Node name.
         pub name: String,
-        /// What it offers.
+        /// Total schedulable resources.
         pub capacity: Resources,
-        /// What of it is given away.
+        /// Resources allocated to work.
         pub allocated: Resources,
-        /// The rest.
+        /// Unallocated resources.
         pub free: Resources,
-        /// What it measures; `null` while it is not connected.
+        /// Latest measurements; `null` while disconnected.
         pub readings: Option<NodeReadings>,
     }
 
-    /// Whether a node can take work, and why not.
+    /// Readiness of a node.
     pub struct NodeHealth {
-        /// Its id.
+        /// Unique ID.
         pub id: NodeId,
-        /// Its name.
+        /// Node name.
         pub name: String,
-        /// By its lease.
+        /// State of the node's lease.
         pub state: NodeState,
-        /// Whether it takes new work.
+        /// Whether the node accepts new work.
         pub ready: bool,
-        /// Why not, one sentence each.
+        /// Reasons why the node is not ready.
         pub reasons: Vec<String>,
-        /// When it was last heard of.
+        /// Time of the last heartbeat.
         pub last_heartbeat: Option<TimeMs>,
     }
 }

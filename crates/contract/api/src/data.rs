@@ -1,105 +1,106 @@
-//! Contents, outputs, secrets, volumes and pulls on the wire.
+//! API types for uploads, outputs, secrets, volumes and image pulls.
 
 use prism_types::{Bytes, TimeMs};
 
 wire! {
-    /// Contents that a client has.
+    /// File contents that a client wants to upload.
     #[request]
     pub struct ContentsOffer {
-        /// The SHA-256 of each, in hexadecimal.
+        /// SHA-256 of each file, in hex.
         pub sha256: Vec<String>,
     }
 
-    /// One that the server lacks.
+    /// File content that the server does not fully have.
     pub struct MissingContent {
-        /// Which.
+        /// SHA-256 of the content.
         pub sha256: String,
-        /// From which byte on.
+        /// Byte offset at which to resume the upload.
         pub offset: u64,
     }
 
-    /// A file that a task has left.
+    /// An output file of a task.
     pub struct OutputFile {
-        /// From its working directory.
+        /// Path relative to the task's working directory.
         pub path: String,
-        /// In bytes.
+        /// Size in bytes.
         pub size: u64,
-        /// Of its content.
+        /// SHA-256 of the content.
         pub sha256: String,
-        /// Whether it may be run.
+        /// Whether the file is executable.
         pub executable: bool,
     }
 
-    /// The outputs of a task that is over.
+    /// The outputs of a finished task.
     pub struct TaskFiles {
-        /// Its index.
+        /// Task index.
         pub task: u32,
-        /// By path.
+        /// Files, sorted by path.
         pub files: Vec<OutputFile>,
-        /// Entries of `outputs` for which it wrote nothing.
+        /// Entries of `outputs` that matched no written file.
         pub missing: Vec<String>,
-        /// Why files that it wrote are not among them.
+        /// Why some output files are not listed.
         pub problem: Option<String>,
-        /// `true` when that is only because its node is away.
+        /// `true` if the only problem is that the node is unreachable.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub retryable: Option<bool>,
     }
 
     /// A secret, without its value.
     pub struct SecretView {
-        /// Its name.
+        /// Secret name.
         pub name: String,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: String,
-        /// When it was set last.
+        /// Time of the last update.
         pub updated: TimeMs,
     }
 
-    /// A managed volume to make, or to give another size.
+    /// Request to create or resize a managed volume.
     #[request]
     pub struct VolumeCreate {
-        /// What it may hold.
+        /// Size limit.
         pub size: Bytes,
-        /// Name or id of its node; the one with most room unless said.
+        /// Node name or ID. Default: the node with the most free space.
         pub node: Option<String>,
     }
 
     /// A volume on one node.
     pub struct VolumeView {
-        /// Its name.
+        /// Volume name.
         pub name: String,
-        /// Name of that node.
+        /// Node name.
         pub node: String,
-        /// Whose a managed one is; a folder of the operator is everybody's.
+        /// Namespace of a managed volume. Directories offered by a node are available to all
+        /// namespaces.
         pub namespace: Option<String>,
-        /// The job or sandbox with which it is removed.
+        /// Job or sandbox whose removal also deletes the volume.
         pub owner: Option<String>,
-        /// What a managed one may hold.
+        /// Size limit of a managed volume.
         pub size: Option<Bytes>,
-        /// The bytes that it holds, if its node has said so in time.
+        /// Bytes used, if the node responded in time.
         pub used: Option<u64>,
-        /// Whether nothing can be changed in it.
+        /// Whether the volume is read-only.
         pub read_only: bool,
     }
 
-    /// An image to get from its registry.
+    /// Request to pull an image from its registry.
     #[request]
     pub struct ImagePull {
-        /// Such as `python:3.12-slim`.
+        /// Image name, such as `python:3.12-slim`.
         pub name: String,
-        /// Only to this node; to all unless said.
+        /// Node to pull to. Default: all nodes.
         pub node: Option<String>,
     }
 
-    /// An image that a node is getting.
+    /// Progress of an image pull on one node.
     pub struct PullView {
-        /// Which.
+        /// Image name.
         pub name: String,
         /// Name of the node.
         pub node: String,
-        /// Bytes that it has.
+        /// Bytes downloaded.
         pub done: u64,
-        /// Bytes in all; 0 until that is known.
+        /// Total bytes; 0 until known.
         pub total: u64,
     }
 }

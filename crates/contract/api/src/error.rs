@@ -1,30 +1,31 @@
-//! The one body that every error has, and the status that goes with a reason.
+//! The error response body and the mapping from reasons to HTTP statuses.
 
 use prism_types::{Outcome, Reason, Rejection};
 use serde_json::Value;
 
 wire! {
-    /// What every error answer says.
+    /// The body of every error response.
     pub struct ErrorBody {
         /// Stable code; `prismctl explain CODE` prints its page.
         pub code: String,
-        /// For people: what failed, why, and what to do next.
+        /// Human-readable description of the problem and how to fix it.
         pub message: String,
-        /// For programs.
+        /// Machine-readable reason.
         pub reason: Reason,
         /// Whether the same request may succeed later.
         pub retryable: bool,
-        /// Whether the request was carried out.
+        /// Whether the request took effect.
         pub outcome: Outcome,
-        /// Id of the request, as in the `x-request-id` header and the server's log.
+        /// Request ID, as in the `x-request-id` header and the server log.
         pub request_id: String,
-        /// More, depending on the reason (`line`, `field`, `nearest`, `retry_after_ms`); an object.
+        /// Object with further details, depending on the reason: `line`, `field`, `nearest` or
+        /// `retry_after_ms`.
         pub details: Value,
     }
 }
 
 impl ErrorBody {
-    /// The body for a rejection.
+    /// Builds the response body for a rejection.
     pub fn new(rejection: &Rejection, request_id: impl Into<String>) -> Self {
         let mut details = serde_json::Map::new();
         if let Some(after) = rejection.retry_after {
@@ -42,7 +43,7 @@ impl ErrorBody {
     }
 }
 
-/// The HTTP status that goes with a reason.
+/// Returns the HTTP status for a reason.
 pub const fn status_of(reason: Reason) -> u16 {
     match reason {
         Reason::Invalid => 400,
@@ -74,7 +75,7 @@ pub const fn status_of(reason: Reason) -> u16 {
     }
 }
 
-/// How long a `Retry-After` header says to wait: seconds, or until a date.
+/// Parses a `Retry-After` header, in seconds or as a date, into a delay.
 pub fn retry_after(header: &str, now: std::time::SystemTime) -> Option<std::time::Duration> {
     let until = || {
         httpdate::parse_http_date(header)

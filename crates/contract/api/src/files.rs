@@ -1,9 +1,9 @@
-//! Files and snapshots of a sandbox on the wire.
+//! API types for sandbox files, snapshots and channels.
 
 use prism_types::{SandboxId, TimeMs};
 
 words! {
-    /// Which output.
+    /// An output stream.
     pub enum Stream {
         /// Standard output.
         Stdout = "stdout",
@@ -11,7 +11,7 @@ words! {
         Stderr = "stderr",
     }
 
-    /// What a path is.
+    /// File type.
     pub enum FileType {
         /// A regular file.
         File = "file",
@@ -27,66 +27,66 @@ words! {
 wire! {
     /// An entry of a directory.
     pub struct FileEntryView {
-        /// Its name.
+        /// File name.
         pub name: String,
-        /// What it is.
+        /// File type.
         pub kind: FileType,
         /// Size in bytes.
         pub size: u64,
         /// Permission bits.
         pub mode: u32,
-        /// The same as `PUT` takes them.
+        /// Permission bits in octal, as accepted by `PUT`.
         pub mode_octal: Option<String>,
-        /// Last change of its content.
+        /// Modification time.
         pub modified: TimeMs,
-        /// Where a symbolic link points.
+        /// Target of a symbolic link.
         pub target: Option<String>,
     }
 
-    /// Entries of a directory, by name.
+    /// A directory listing, sorted by name.
     pub struct FileList {
-        /// The path that was asked for.
+        /// The requested path.
         pub path: String,
-        /// Its entries; the one entry of a file.
+        /// Directory entries, or a single entry if the path is a file.
         pub entries: Vec<FileEntryView>,
     }
 
-    /// A file that was written, or a directory that was made.
+    /// Result of writing a file or creating a directory.
     pub struct Written {
-        /// Where.
+        /// Destination path.
         pub path: String,
-        /// Bytes.
+        /// Bytes written.
         pub bytes: u64,
     }
 
-    /// A saved file system.
+    /// A snapshot of a sandbox's file system.
     pub struct SnapshotView {
-        /// Its id, to start sandboxes from.
+        /// Snapshot ID, used to create sandboxes from it.
         pub id: String,
-        /// The sandbox it was made of.
+        /// ID of the source sandbox.
         pub sandbox: SandboxId,
         /// Size in bytes.
         pub bytes: u64,
         /// Number of entries.
         pub files: u64,
-        /// When.
+        /// Creation time.
         pub created: TimeMs,
-        /// Its name, unique in its namespace.
+        /// Snapshot name, unique within its namespace.
         pub name: Option<String>,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: Option<String>,
-        /// The node that has it.
+        /// Node that stores the snapshot.
         pub node: Option<String>,
     }
 
-    /// The far end of a channel into a sandbox; exactly one field is given.
+    /// Request to open a byte stream into a sandbox. Set exactly one field.
     #[request]
     pub struct ChannelOpen {
-        /// A connection to this port of its loopback.
+        /// Connects to this loopback port in the sandbox.
         pub connect: Option<u16>,
-        /// Listens on this port of its loopback.
+        /// Listens on this loopback port in the sandbox.
         pub listen: Option<u16>,
-        /// The next connection to the channel with this id, which listens.
+        /// Accepts the next connection on the listening channel with this ID.
         pub accept: Option<String>,
         /// Sends these paths or patterns as a tar archive.
         pub pack: Option<Vec<String>>,
@@ -96,13 +96,13 @@ wire! {
 
     /// An open channel.
     pub struct ChannelView {
-        /// Its id; `null` when no connection came to accept within 5 s.
+        /// Channel ID; `null` if `accept` received no connection within 5 seconds.
         pub id: Option<String>,
     }
 
-    /// What a channel took.
+    /// Result of writing to a channel.
     pub struct ChannelTaken {
-        /// Bytes; fewer than were sent if its far end is slow, and the rest is to be sent again.
+        /// Bytes accepted. If this is less than was sent, send the rest again.
         pub bytes: u64,
     }
 }

@@ -1,14 +1,14 @@
-//! Jobs and their tasks on the wire.
+//! API types for jobs and tasks.
 
 use prism_types::{JobId, JobState, Labels, Reason, TaskState, TimeMs};
 use serde_json::{Map, Value};
 
 words! {
-    /// What kind of job.
+    /// How the job's tasks are defined.
     pub enum JobKind {
         /// The same command many times.
         Array = "array",
-        /// Tasks spelled out.
+        /// An explicit list of tasks.
         List = "list",
         /// One task for each line.
         Map = "map",
@@ -20,129 +20,131 @@ words! {
 wire! {
     /// Tasks by state; the states add up to `total`.
     pub struct TaskCounts {
-        /// All.
+        /// All tasks.
         pub total: u64,
-        /// Wait for a place.
+        /// Waiting to be scheduled.
         pub queued: u64,
-        /// Given to a node.
+        /// Assigned to a node.
         pub assigned: u64,
-        /// Run.
+        /// Currently running.
         pub running: u64,
-        /// Ended well.
+        /// Finished successfully.
         pub completed: u64,
-        /// Ended badly for good.
+        /// Failed with no retries left.
         pub failed: u64,
-        /// Wait to be tried again.
+        /// Waiting for a retry.
         pub retrying: u64,
-        /// Ended by request.
+        /// Cancelled before completion.
         pub cancelled: u64,
     }
 
     /// A job.
     pub struct JobView {
-        /// Its id.
+        /// Unique ID.
         pub id: JobId,
-        /// Its name.
+        /// Job name.
         pub name: String,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: String,
-        /// Name of the token that made it, if that is known.
+        /// Name of the creator's token, if known.
         pub owner: Option<String>,
-        /// Id of that token.
+        /// ID of the creator's token.
         pub owner_token: Option<prism_types::TokenId>,
-        /// What kind.
+        /// How the job's tasks are defined.
         pub kind: JobKind,
-        /// What it is for.
+        /// Description from the spec's `task` field.
         pub task: String,
-        /// Its state.
+        /// Current state.
         pub status: JobState,
-        /// Whether nothing new of it is placed, by request.
+        /// Whether scheduling of new tasks is paused.
         pub paused: bool,
         /// Tasks by state.
         pub counts: TaskCounts,
-        /// Higher goes first.
+        /// Scheduling priority; higher runs first.
         pub priority: i32,
-        /// Its group.
+        /// Group that the job belongs to.
         pub group: Option<String>,
-        /// What it waits for.
+        /// Jobs and groups that this job depends on.
         pub after: Vec<String>,
-        /// Its labels.
+        /// Key-value labels.
         pub labels: Labels,
-        /// Why it did not complete.
+        /// Reason for not completing successfully.
         pub reason: Option<Reason>,
-        /// The same for people.
+        /// Human-readable explanation of `reason`.
         pub message: Option<String>,
-        /// When it was accepted.
+        /// Submission time.
         pub created: TimeMs,
-        /// When its first task was placed.
+        /// Time at which the first task was scheduled.
         pub started: Option<TimeMs>,
-        /// When it was over.
+        /// Finish time.
         pub finished: Option<TimeMs>,
-        /// Its spec as it is stored, with times in milliseconds; only when one job is asked for. `POST /jobs` takes it, unless it says `shortened`.
+        /// Stored spec, with times in milliseconds. Returned only for a single job. `POST /jobs`
+        /// accepts it unless it is marked `shortened`.
         pub spec: Option<Value>,
     }
 
-    /// A task; also one line of a job's results. Fields without a value are left out.
+    /// A task, also used for each line of a job's results. Fields without a value are omitted.
     pub struct TaskView {
-        /// Its index in the job, from 0.
+        /// Zero-based index within the job.
         pub index: u32,
-        /// Its name, if it has one.
+        /// Task name, if set.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub name: Option<String>,
-        /// Its line of the list, in a job over one.
+        /// Input line, in a `map` job.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub item: Option<String>,
-        /// Its state.
+        /// Current state.
         pub status: TaskState,
-        /// The last attempt, from 1; 0 before the first.
+        /// Number of the latest attempt, starting at 1; 0 before the first.
         pub attempt: u32,
-        /// The fencing number of the last attempt, if no two may run at the same time: of two, the greater is the later one's.
+        /// Fencing token of the latest attempt in a `single_instance` job. Later attempts have
+        /// higher values.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub fence: Option<u64>,
-        /// Name of the node of the last attempt.
+        /// Node that ran the latest attempt.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub node: Option<String>,
-        /// Its point in the search space, in a sweep.
+        /// Parameter values, in a sweep.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub point: Option<Map<String, Value>>,
-        /// Its runner, in a sweep.
+        /// Runner name, in a sweep.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub runner: Option<String>,
-        /// The last JSON line of its standard output.
+        /// Last JSON line of the task's standard output.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub result: Option<Value>,
-        /// Why it did not complete (yet).
+        /// Why the task has not completed.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub reason: Option<Reason>,
-        /// The same for people, or the end of its standard error.
+        /// Human-readable explanation of `reason`, or the tail of standard error.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message: Option<String>,
-        /// Exit code, if it ended by itself.
+        /// Exit code, if the process exited normally.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub exit_code: Option<i32>,
-        /// Signal that ended it.
+        /// Signal that killed the program.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub signal: Option<i32>,
         /// When the last attempt started.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub started: Option<TimeMs>,
-        /// When it will be tried again.
+        /// Time of the next retry.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub retry_at: Option<TimeMs>,
         /// Wall time, milliseconds.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub wall_ms: Option<u64>,
-        /// Processor time, microseconds.
+        /// CPU time in microseconds.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cpu_us: Option<u64>,
-        /// Highest memory use, bytes.
+        /// Peak memory use in bytes.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub memory_peak: Option<u64>,
     }
 }
 
 impl TaskCounts {
-    /// Tasks that nothing will change any more.
+    /// Returns the number of tasks in a final state.
     pub fn done(&self) -> u64 {
         self.completed + self.failed + self.cancelled
     }

@@ -1,200 +1,206 @@
-//! Join tokens and members on the wire.
+//! API types for join tokens, cluster members and certificates.
 
 use prism_types::{Labels, Name, NodeId, Noun, TimeMs, TokenId, Verb};
 
 use crate::Role;
 
 words! {
-    /// What a member is.
+    /// Role of a cluster member.
     pub enum MemberRole {
-        /// Of the control plane.
+        /// Runs the control plane.
         Server = "server",
-        /// Runs work and nothing else.
+        /// Only runs work.
         Worker = "worker",
     }
 }
 
 wire! {
-    /// A join token to make.
+    /// Request to create a join token.
     #[request]
     pub struct JoinTokenCreate {
-        /// How many machines may join with it; one when left out.
+        /// Number of nodes that may join with the token. Default: 1.
         pub uses: Option<u32>,
-        /// How long it is good, such as `1h`, at most `30d`; an hour when left out.
+        /// Lifetime, up to `30d`. Default: `1h`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub expires_in: Option<String>,
-        /// The only name that may join with it.
+        /// Restricts the token to a node with this name.
         pub name: Option<Name>,
-        /// What joins with it; a worker when left out.
+        /// Role of the joining node. Default: `worker`.
         pub role: Option<MemberRole>,
-        /// Labels that whoever joins gets, above its own.
+        /// Labels for the joining node. They override its own labels.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<Labels>,
-        /// Where whoever joins may be, such as `10.0.0.0/8`; anywhere when left out.
+        /// Allowed source networks, such as `10.0.0.0/8`. Default: any.
         pub from: Option<Vec<String>>,
     }
 
     /// A join token, without its secret.
     pub struct JoinTokenView {
-        /// Its id.
+        /// Unique ID.
         pub id: TokenId,
-        /// What joins with it.
+        /// Role of the joining node.
         pub role: MemberRole,
-        /// How many may still join.
+        /// Remaining uses.
         pub uses: u32,
-        /// The only name that may join with it; `null`: any.
+        /// Required node name; `null` allows any.
         pub name: Option<Name>,
-        /// Labels that whoever joins gets.
+        /// Labels for the joining node. They override its own labels.
         pub labels: Labels,
-        /// Where whoever joins may be; empty: anywhere.
+        /// Allowed source networks; empty allows any.
         pub from: Vec<String>,
-        /// When it was made.
+        /// Creation time.
         pub created: TimeMs,
-        /// Until when it is good.
+        /// Expiry time.
         pub expires: TimeMs,
     }
 
-    /// A new join token; the only time that its text is shown.
+    /// A new join token. This is the only response that includes its secret.
     pub struct JoinTokenCreated {
-        /// Its id.
+        /// Unique ID.
         pub id: TokenId,
-        /// The text to join with; kept nowhere. `null` when this answers a repeated request.
+        /// The join token. The server does not store it, so a replayed request returns `null`.
         pub token: Option<String>,
-        /// What joins with it.
+        /// Role of the joining node.
         pub role: MemberRole,
-        /// Where members come to this server.
+        /// Address at which nodes join this server.
         pub address: String,
-        /// How many may join with it.
+        /// Number of nodes that may join with the token.
         pub uses: u32,
-        /// Until when it is good.
+        /// Expiry time.
         pub expires: TimeMs,
     }
 
-    /// Who belongs to the cluster, and who is kept out.
+    /// The cluster's certificate authority (CA), members and deny list.
     pub struct CaView {
-        /// The cluster's id.
+        /// Cluster ID.
         pub cluster: String,
-        /// SHA-256 of the root's public key, in hex: the pin of this cluster; `null` when it has no authority yet.
+        /// The cluster's pin: the SHA-256 of the root public key, in hex. `null` if there is no CA
+        /// yet.
         pub root: Option<String>,
-        /// What signs for members when the cluster has no authority of its own: where it is in Vault; `null` otherwise.
+        /// Location of the issuer in Vault; `null` with the built-in CA.
         pub issuer: Option<String>,
-        /// SHA-256 of the public key of this server's API, in hex, where Vault signs: what its clients pin then; `null` otherwise.
+        /// With Vault, the pin for clients: the SHA-256 of this server's API public key, in hex.
+        /// Otherwise `null`.
         pub api: Option<String>,
-        /// Where members come to this server, as it listens; `null` when none can.
+        /// Listen address for cluster traffic; `null` if disabled.
         pub address: Option<String>,
-        /// The change of the root that is under way, or the last one; `null` when there was none.
+        /// Current or latest root rotation; `null` if there has been none.
         pub rotation: Option<RotationView>,
-        /// The members.
+        /// Cluster members.
         pub members: Vec<JoinedView>,
-        /// The first thousand of those who are kept out.
+        /// The first 1,000 entries of the deny list.
         pub denied: Vec<DeniedView>,
     }
 
-    /// A member.
+    /// A cluster member.
     pub struct JoinedView {
-        /// Its id.
+        /// Unique ID.
         pub id: NodeId,
-        /// Its name.
+        /// Node name.
         pub name: Name,
-        /// What it is.
+        /// Role of a cluster member.
         pub role: MemberRole,
-        /// When it joined.
+        /// Time at which the node joined.
         pub joined: TimeMs,
     }
 
-    /// A change of the cluster's root.
+    /// A rotation of the cluster's root certificate.
     pub struct RotationView {
         /// SHA-256 of the new root's public key, in hex.
         pub root: String,
-        /// The same of the old root.
+        /// SHA-256 of the old root's public key, in hex.
         pub old_root: String,
-        /// Since when.
+        /// Start time.
         pub started: TimeMs,
-        /// When it is over at the latest; where Vault signs it ends when nobody is missing, however long that is.
+        /// Deadline of the rotation. With Vault, the rotation instead waits until all members have
+        /// new certificates.
         pub latest: TimeMs,
-        /// When it was over; `null`: it is under way.
+        /// Finish time; `null` while in progress.
         pub ended: Option<TimeMs>,
-        /// How many members have certificates of the new root.
+        /// Number of members with a certificate from the new root.
         pub moved: u32,
-        /// The members that do not have one yet.
+        /// Members that still need a new certificate.
         pub waiting: Vec<Name>,
     }
 
-    /// A root to be changed.
+    /// Request to rotate the root certificate.
     #[request]
     pub struct CaRotate {
-        /// Ends the rotation that is under way now: whoever does not have a certificate of the new root is to join again.
+        /// Finishes the current rotation now. Members without a new certificate must rejoin.
         pub finish: Option<bool>,
-        /// Begins the one that is under way again, with another root: when the server that made the new one is lost.
+        /// Restarts the current rotation with another root. Use this if the server that created the
+        /// new root is lost.
         pub again: Option<bool>,
     }
 
-    /// A certificate to be made for somebody who uses the API. It stands for a new token of which there is no text.
+    /// Request to issue an API client certificate. The certificate represents a new token that has
+    /// no bearer secret.
     #[request]
     pub struct CaIssue {
-        /// What it is for.
+        /// Name that describes the credential's purpose.
         pub name: String,
-        /// What it may do.
+        /// Granted role.
         pub role: Role,
-        /// Only in these namespaces; in all when left out.
+        /// Allowed namespaces. Default: all.
         pub namespaces: Option<Vec<Name>>,
-        /// Only to these things; to all when left out.
+        /// Allowed resource types. Default: all.
         pub resources: Option<Vec<Noun>>,
-        /// Only so; in every way that the role allows when left out.
+        /// Allowed actions. Default: all that the role permits.
         pub verbs: Option<Vec<Verb>>,
-        /// How long it is good, such as `30d`, at most `90d`.
+        /// Lifetime, such as `30d`, up to `90d`.
         #[serde(deserialize_with = "crate::lenient::text")]
         pub expires_in: String,
-        /// Whether it may run jobs with `isolation: none` or `volumes`, which have the rights of a node's own account.
+        /// Whether the holder may use `isolation: none` and host volumes, which grant the
+        /// privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
-        /// The request for it (PKCS #10, PEM). Of it only the public key is taken.
+        /// Certificate signing request (PKCS #10, PEM). Only its public key is used.
         pub request: String,
     }
 
-    /// A certificate that was made.
+    /// An issued client certificate.
     pub struct CaIssued {
-        /// The id of the token that it stands for: to be revoked by it.
+        /// ID of the associated token. Revoke the token to revoke the certificate.
         pub id: TokenId,
-        /// It and those above it (PEM).
+        /// Certificate chain (PEM).
         pub certificate: String,
-        /// The roots of the cluster (PEM), by which a client knows its servers.
+        /// The cluster's root certificates (PEM), for verifying servers.
         pub authority: String,
-        /// What it is for.
+        /// Name that describes the credential's purpose.
         pub name: String,
-        /// What it may do.
+        /// Granted role.
         pub role: Role,
-        /// Until when it is good.
+        /// Expiry time.
         pub expires: TimeMs,
     }
 
-    /// Somebody who is kept out: a node or a certificate.
+    /// A blocked node or certificate.
     pub struct DeniedView {
-        /// The node.
+        /// Node ID.
         pub node: Option<NodeId>,
         /// SHA-256 of the certificate, in hex.
         pub certificate: Option<String>,
-        /// Why.
+        /// Human-readable reason for the block.
         pub why: String,
-        /// Since when.
+        /// Time at which the block was added.
         pub since: TimeMs,
     }
 
-    /// Somebody to be kept out: a node or a certificate.
+    /// Request to block a node or certificate.
     #[request]
     pub struct CaDeny {
-        /// Name or id of the node.
+        /// Node name or ID.
         pub node: Option<String>,
         /// SHA-256 of the certificate, in hex.
         pub certificate: Option<String>,
-        /// Why, for people.
+        /// Human-readable reason for the block.
         pub why: String,
     }
 
-    /// Somebody who may come again: a node or a certificate.
+    /// Request to unblock a node or certificate.
     #[request]
     pub struct CaAllow {
-        /// Name or id of the node.
+        /// Node name or ID.
         pub node: Option<String>,
         /// SHA-256 of the certificate, in hex.
         pub certificate: Option<String>,

@@ -1,4 +1,4 @@
-//! Fields of requests that take a number or truth value for its text, as those of submissions do.
+//! Deserializers that accept a number or boolean in place of a string, as spec fields do.
 
 use std::collections::BTreeMap;
 

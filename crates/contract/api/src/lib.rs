@@ -1,10 +1,10 @@
-//! What is spoken over HTTP: the wire types, the one table of routes with their roles, and the OpenAPI document made of both.
-//!
-//! Data only: it knows nothing of the state, never serves and never calls. Callers: the gateway (answers), the client (asks).
+//! The HTTP API contract shared by the gateway and the client: request and response types, the
+//! route table, and the OpenAPI document generated from them. This crate does no I/O.
 
 #![forbid(unsafe_code)]
 
 mod schema;
+mod spec_fields;
 mod submission;
 #[macro_use]
 mod wire;
@@ -62,15 +62,15 @@ pub use sweep::{
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 
-/// Where every versioned route lives.
+/// Path prefix of all versioned routes.
 pub const PREFIX: &str = "/api/v1";
-/// Largest body of an ordinary request, bytes.
+/// Maximum size of an ordinary request body in bytes.
 pub const BODY_MAX: usize = 1 << 20;
-/// Largest body of a submission or of a file, bytes.
+/// Maximum size of a submission or file upload in bytes.
 pub const BODY_MAX_LARGE: usize = 24 << 20;
-/// Longest idempotency key, bytes.
+/// Maximum length of an idempotency key in bytes.
 pub const KEY_MAX: usize = 128;
-/// Most items in one answer of a list.
+/// Maximum page size.
 pub const LIMIT_MAX: u32 = 1000;
-/// Items in one answer of a list when nothing is asked.
+/// Default page size.
 pub const LIMIT_DEFAULT: u32 = 100;

@@ -1,97 +1,100 @@
-//! Namespaces on the wire.
+//! API types for namespaces, quotas and retention.
 
 use prism_types::{Bytes, MilliCpu, Name, TimeMs};
 
 wire! {
-    /// The quota of a namespace, whole; what is left out is not limited.
+    /// A namespace's complete quota. Omitted fields are unlimited.
     #[request]
     pub struct Quota {
-        /// Processor time that its tasks and sandboxes may be given at once.
+        /// Maximum CPU allocated at once.
         pub cpu: Option<MilliCpu>,
-        /// Memory that they may be given at once.
+        /// Maximum memory allocated at once.
         pub memory: Option<Bytes>,
-        /// Disk that they may be given at once.
+        /// Maximum disk space allocated at once.
         pub disk: Option<Bytes>,
-        /// Tasks that may run at once.
+        /// Maximum number of concurrent tasks.
         pub instances: Option<u32>,
-        /// Sandboxes that may live at once.
+        /// Maximum number of active sandboxes.
         pub sandboxes: Option<u32>,
     }
 
-    /// A quota as answered; `null` is not limited.
+    /// A namespace's quota. `null` means unlimited.
     pub struct QuotaView {
-        /// Processor time.
+        /// Maximum CPU allocated at once.
         pub cpu: Option<MilliCpu>,
-        /// Memory.
+        /// Maximum memory allocated at once.
         pub memory: Option<Bytes>,
-        /// Disk.
+        /// Maximum disk space allocated at once.
         pub disk: Option<Bytes>,
-        /// Tasks that run at once.
+        /// Maximum number of concurrent tasks.
         pub instances: Option<u32>,
-        /// Sandboxes that live at once.
+        /// Maximum number of active sandboxes.
         pub sandboxes: Option<u32>,
     }
 
-    /// What is in use in a namespace.
+    /// A namespace's current usage.
     pub struct UsageView {
-        /// Processor time that is given to tasks and sandboxes.
+        /// CPU allocated to tasks and sandboxes.
         pub cpu: MilliCpu,
-        /// Memory.
+        /// Allocated memory.
         pub memory: Bytes,
-        /// Disk; stopped sandboxes too, and snapshots where the quota limits it.
+        /// Allocated disk space. Includes stopped sandboxes and, if there is a disk quota,
+        /// snapshots.
         pub disk: Bytes,
-        /// Tasks that may run now.
+        /// Number of allocated task slots.
         pub instances: u32,
-        /// Sandboxes that are not over.
+        /// Number of active sandboxes.
         pub sandboxes: u32,
-        /// Jobs that are not over.
+        /// Number of active jobs.
         pub jobs: u32,
     }
 
-    /// What changes of a namespace's rule for keeping finished work. What is left out stays; `default` is as the cluster has it.
+    /// Request to change a namespace's retention policy. Omitted fields are unchanged; `default`
+    /// restores the cluster's setting.
     #[request]
     pub struct RetentionChange {
-        /// How long after its end, such as `90d`, or `forever`.
+        /// How long to keep finished work, such as `90d`, or `forever`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep: Option<String>,
-        /// How many finished jobs, or `none` for no limit.
+        /// Maximum number of finished jobs, or `none` for no limit.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep_jobs: Option<String>,
-        /// How much of their specs, results and files, such as `1Gi`, or `none`.
+        /// Maximum size of finished jobs' specs, results and files, such as `1Gi`, or `none`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub keep_size: Option<String>,
     }
 
-    /// What is kept of finished work; `null` is no limit.
+    /// Retention policy for finished work. `null` means unlimited.
     pub struct RetentionView {
-        /// For how long, such as `30d`.
+        /// Retention period, such as `30d`.
         pub keep: Option<String>,
-        /// How many finished jobs.
+        /// Maximum number of finished jobs.
         pub keep_jobs: Option<u32>,
-        /// How much of their specs, results and files.
+        /// Maximum size of finished jobs' specs, results and files.
         pub keep_size: Option<Bytes>,
-        /// How much of that all namespaces keep together, by the server's memory.
+        /// Maximum size across all namespaces, derived from the server's memory.
         pub keep_size_in_all: Option<Bytes>,
     }
 
     /// A namespace.
     pub struct NamespaceView {
-        /// Its name.
+        /// Namespace name.
         pub name: Name,
-        /// What may be used at once.
+        /// Limits on concurrent usage.
         pub quota: QuotaView,
-        /// What is.
+        /// Current usage.
         pub used: UsageView,
-        /// What it keeps of finished work.
+        /// Retention policy for finished work.
         pub retention: Option<RetentionView>,
-        /// The finished jobs that it has.
+        /// Number of retained finished jobs.
         pub kept_jobs: Option<u64>,
-        /// What they take.
+        /// Size of the retained jobs.
         pub kept_size: Option<Bytes>,
-        /// In the answer to a change: a sentence each about jobs that can no longer run, and sandboxes that the quota does not count.
+        /// After a change, warnings about jobs that can no longer run and sandboxes that the quota
+        /// does not count.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub warnings: Option<Vec<String>>,
-        /// When it was made; 0 for `default`, which is always there.
+        /// Creation time; 0 for the built-in `default` namespace.
         pub created: TimeMs,
     }
 }

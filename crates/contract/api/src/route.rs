@@ -1,4 +1,4 @@
-//! What a route is: the row of the one table that the router, the authorisation, the OpenAPI document and the tests are made from.
+//! Route definitions, from which routing, authorisation and the OpenAPI document are derived.
 
 use prism_types::{Noun, Scope, Verb};
 use serde::Serialize;
@@ -9,18 +9,18 @@ use crate::{Definitions, Described, Role};
 /// HTTP methods that the API uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Method {
-    /// Reads.
+    /// Reads a resource.
     Get,
-    /// Does.
+    /// Creates a resource or performs an action.
     Post,
-    /// Puts a thing where it is named.
+    /// Creates or replaces a named resource.
     Put,
-    /// Removes.
+    /// Deletes a resource.
     Delete,
 }
 
 impl Method {
-    /// As in a request line.
+    /// Returns the method as written in a request line.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Get => "GET",
@@ -34,40 +34,40 @@ impl Method {
 /// Who may call a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Anyone who reaches the port; nothing secret is answered.
+    /// No authentication. The response must contain no secrets.
     Open,
     /// A token with at least this role.
     Token(Role),
 }
 
-/// Whose a route's target is.
+/// How namespace restrictions apply to the route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// Everybody's: a token for some namespaces may do it as well.
+    /// Available to tokens of any namespace.
     Shared,
-    /// A namespace's: for a token, only what is in its namespaces is there.
+    /// A token sees only the resources in its namespaces.
     Namespaced,
-    /// The cluster's as a whole: only a token for all namespaces may.
+    /// Requires a token for all namespaces.
     Cluster,
 }
 
-/// Why a route is closed to a token.
+/// Why a token may not call a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denied {
-    /// Its role is too small; this one is needed.
+    /// The token lacks this required role.
     Role(Role),
-    /// Its scope leaves the route's noun or verb out.
+    /// The token's scope excludes the route's resource type or action.
     Scope,
-    /// It is for some namespaces, and the route is about all of them.
+    /// The route is cluster-wide, but the token is limited to some namespaces.
     Namespaces,
 }
 
-/// What a query parameter may be.
+/// Type of a query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParamKind {
-    /// A whole number up to the limit.
+    /// An integer with this maximum.
     Integer(u64),
-    /// A time such as `90s` or `500ms`, of at most so many seconds; a bare number is seconds.
+    /// A duration such as `90s`, with this maximum in seconds. A bare number is seconds.
     Duration(u64),
     /// `true` or `false`; the bare name means `true`.
     Flag,
@@ -75,108 +75,108 @@ pub enum ParamKind {
     Text,
     /// One of these words.
     Choice(&'static [&'static str]),
-    /// Any of these words: with commas between, or repeated.
+    /// One or more of these words, comma-separated or repeated.
     Choices(&'static [&'static str]),
     /// Any text; may be repeated.
     Texts,
-    /// A moment: RFC 3339, a date, or Unix milliseconds.
+    /// A timestamp: RFC 3339, a date or Unix milliseconds.
     Time,
 }
 
 /// A query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Param {
-    /// Its name.
+    /// Parameter name.
     pub name: &'static str,
-    /// What it may be.
+    /// Type of a query parameter.
     pub kind: ParamKind,
-    /// What it does.
+    /// Description for the OpenAPI document.
     pub doc: &'static str,
 }
 
-/// What a body is.
+/// Format of a request or response body.
 #[derive(Clone, Copy, Debug)]
 pub enum Payload {
-    /// Nothing.
+    /// No body.
     Empty,
-    /// JSON of a type.
+    /// A typed JSON value.
     Json {
-        /// Its schema.
+        /// Returns the schema.
         schema: fn(&mut Definitions) -> Value,
-        /// A sample of it.
+        /// Returns an example.
         sample: fn() -> Value,
     },
-    /// A job, sweep or sandbox submission as `prism-spec` reads it: the fields of the file that people write, as JSON.
+    /// A job, sweep or sandbox spec in JSON, parsed by `prism-spec`.
     Spec(&'static str),
-    /// One JSON value of a type per line.
+    /// Newline-delimited JSON.
     Lines {
         /// Schema of a line.
         schema: fn(&mut Definitions) -> Value,
         /// A sample of a line.
         sample: fn() -> Value,
     },
-    /// Server-sent events whose data is JSON of a type; without `follow`, a page of them.
+    /// Server-sent events with JSON data, or a page of them without `follow`.
     Events {
         /// Schema of the data.
         schema: fn(&mut Definitions) -> Value,
         /// A sample of the data.
         sample: fn() -> Value,
     },
-    /// Bytes as they are.
+    /// Raw bytes.
     Raw,
-    /// Text of this type.
+    /// Text with this media type.
     Text(&'static str),
-    /// JSON without a fixed form.
+    /// JSON without a fixed schema.
     AnyJson,
 }
 
-/// One row of the table.
+/// An entry in the route table.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
-    /// What it does; the gateway matches on it.
+    /// Operation that the gateway dispatches on.
     pub op: Op,
     /// Method.
     pub method: Method,
     /// Path with `{names}`, from the root of the server.
     pub path: &'static str,
-    /// Who may.
+    /// Required authentication.
     pub access: Access,
-    /// What it is about.
+    /// Resource type, checked against the token's scope.
     pub noun: Noun,
-    /// What it does to that.
+    /// Action, checked against the token's scope.
     pub verb: Verb,
-    /// Whose that is.
+    /// How namespace restrictions apply to the route.
     pub reach: Reach,
-    /// One sentence.
+    /// One-line summary for the OpenAPI document.
     pub summary: &'static str,
     /// Query parameters; others are refused.
     pub query: &'static [Param],
     /// Request body.
     pub request: Payload,
-    /// Whether the request body may be left out.
+    /// Whether the request body is optional.
     pub request_optional: bool,
-    /// Largest request body, bytes.
+    /// Maximum request body size in bytes.
     pub body_max: usize,
-    /// Status of success.
+    /// HTTP status on success.
     pub success: u16,
-    /// Answer of success.
+    /// Response body on success.
     pub answer: Payload,
-    /// Another form that the answer may have, asked for by a parameter.
+    /// Alternative response body, selected by a parameter.
     pub or_answer: Option<Payload>,
 }
 
 impl Route {
-    /// Whether it changes something, and so takes an `Idempotency-Key`.
+    /// Whether the route changes state and therefore accepts an `Idempotency-Key`.
     pub const fn changes(&self) -> bool {
         !matches!(self.method, Method::Get)
     }
 
-    /// Whether it can answer with server-sent events.
+    /// Whether the route can respond with server-sent events.
     pub fn has_events(&self) -> bool {
         self.query.iter().any(|param| param.name == "access_token")
     }
 
-    /// Whether what it is about has an `ETag`, so that a change may come with `If-Match` or `If-None-Match`.
+    /// Whether the resource has an `ETag` for use with `If-Match` and `If-None-Match`.
     pub const fn has_etag(&self) -> bool {
         use Op::*;
         matches!(
@@ -202,11 +202,11 @@ impl Route {
         )
     }
 
-    /// The guard: whether a token with this role and scope may. Which things are there for it is the handler's part, by
+    /// Checks that a token may call the route. The handler must still filter resources with
     /// [`Scope::sees`].
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason for the denial.
     pub fn admits(&self, role: Role, scope: &Scope) -> Result<(), Denied> {
         let Access::Token(needed) = self.access else {
             return Ok(());
@@ -223,7 +223,7 @@ impl Route {
         Ok(())
     }
 
-    /// Names in its path, in order.
+    /// Returns the names of the path parameters in order.
     pub fn path_params(&self) -> impl Iterator<Item = &'static str> {
         self.path
             .split('/')
@@ -235,7 +235,7 @@ fn sample_value<T: Described + Serialize>() -> Value {
     serde_json::to_value(T::sample()).unwrap_or(Value::Null)
 }
 
-/// JSON of `T`.
+/// A JSON body of type `T`.
 pub(crate) const fn json<T: Described + Serialize>() -> Payload {
     Payload::Json {
         schema: T::schema,
@@ -243,7 +243,7 @@ pub(crate) const fn json<T: Described + Serialize>() -> Payload {
     }
 }
 
-/// Lines of JSON of `T`.
+/// A newline-delimited JSON body with items of type `T`.
 pub(crate) const fn lines<T: Described + Serialize>() -> Payload {
     Payload::Lines {
         schema: T::schema,
@@ -251,7 +251,7 @@ pub(crate) const fn lines<T: Described + Serialize>() -> Payload {
     }
 }
 
-/// Server-sent events with JSON of `T`.
+/// Server-sent events with JSON data of type `T`.
 pub(crate) const fn events<T: Described + Serialize>() -> Payload {
     Payload::Events {
         schema: T::schema,
@@ -261,8 +261,8 @@ pub(crate) const fn events<T: Described + Serialize>() -> Payload {
 
 macro_rules! ops {
     ($($(#[doc = $doc:literal])* $op:ident),+ $(,)?) => {
-        /// Everything the API can do. A route without a row in the table cannot exist, and neither can a row that is not served:
-        /// the gateway matches on this without a catch-all.
+        /// An API operation. The gateway matches on this exhaustively, so every route has a
+        /// handler.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Op { $($(#[doc = $doc])* $op),+ }
 
@@ -270,7 +270,7 @@ macro_rules! ops {
             /// Every operation.
             pub const ALL: &[Self] = &[$(Self::$op),+];
 
-            /// Its name, as in the OpenAPI document.
+            /// Returns the OpenAPI operation ID.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$op => stringify!($op)),+ }
             }
@@ -441,7 +441,7 @@ NodeLabel,
     NamespaceGet,
     /// `PUT /namespaces/{name}`
     NamespacePut,
-    /// Changes what a namespace keeps.
+    /// Changes a namespace's retention policy.
     NamespaceRetention,
     /// `DELETE /namespaces/{name}`
     NamespaceRemove,
@@ -501,7 +501,7 @@ NodeLabel,
     PullList,
     /// `DELETE /images/{name}`
     ImageRemove,
-    /// What the name of an image means now.
+    /// Resolves an image name to its current digest.
     ImageGet,
     /// `GET /jobs/{id}/submission`
     JobSubmissionGet,

@@ -1,4 +1,5 @@
-//! How a row of the table is written: what most rows have in common comes from the method and the noun, and the rest is said.
+//! Route builders and shared query parameters. A route's defaults follow from its method and
+//! resource type.
 
 use prism_types::{Noun, Verb};
 
@@ -12,65 +13,64 @@ pub(crate) const fn param(name: &'static str, kind: ParamKind, doc: &'static str
 pub(crate) const LIMIT: Param = param(
     "limit",
     ParamKind::Integer(LIMIT_MAX as u64),
-    "most items in the answer: 100 unless said, and never more than 1000",
+    "Page size, up to 1000. Default: 100",
 );
 pub(crate) const FIT: Param = param(
     "fit",
     ParamKind::Flag,
-    "`true` refuses what no node could ever run, `false` lets it wait for one; unless said, only a lack of GPUs, devices or named volumes is refused",
+    "`true` rejects work that no current node could ever run; `false` queues it. By default, only work that needs unavailable GPUs, devices or named volumes is rejected",
 );
 pub(crate) const CURSOR: Param = param(
     "cursor",
     ParamKind::Text,
-    "`next` of the page before; opaque",
+    "The opaque `next` value from the previous page",
 );
 pub(crate) const LABEL: Param = param(
     "label",
     ParamKind::Texts,
-    "only items with this label, `key=value`; may be repeated",
+    "Filter by label, as `key=value`; may be repeated",
 );
-pub(crate) const NAMESPACE: Param =
-    param("namespace", ParamKind::Text, "only items of this namespace");
-/// Ids say themselves what they mean.
+pub(crate) const NAMESPACE: Param = param("namespace", ParamKind::Text, "Filter by namespace");
+/// Applies only to names, because IDs are unique across namespaces.
 pub(crate) const WITHIN: Param = param(
     "namespace",
     ParamKind::Text,
-    "look a name up in this namespace",
+    "Namespace in which to look up the name",
 );
 pub(crate) const FOLLOW: Param = param(
     "follow",
     ParamKind::Flag,
-    "keep the answer open until nothing more can come",
+    "Keep streaming until no more data can arrive",
 );
 pub(crate) const PATH: Param = param(
     "path",
     ParamKind::Text,
-    "path in the sandbox; relative ones are beneath its working directory",
+    "Path in the sandbox, absolute or relative to its working directory",
 );
 pub(crate) const OFFSET: Param = param(
     "offset",
     ParamKind::Integer(u64::MAX),
-    "byte to start from; negative is not allowed",
+    "Byte offset to start at",
 );
 pub(crate) const STREAM: Param = param(
     "stream",
     ParamKind::Choice(&["stdout", "stderr"]),
-    "which output; standard output unless said",
+    "Output stream. Default: `stdout`",
 );
 pub(crate) const TASKS: Param = param(
     "tasks",
     ParamKind::Text,
-    "tasks by name or else by index, such as 2,5,7-9; all unless said",
+    "Task names or indexes, such as `2,5,7-9`; names take precedence. Default: all tasks",
 );
 pub(crate) const INDEXES: Param = param(
     "indexes",
     ParamKind::Text,
-    "the same by index alone, where names may be numbers",
+    "Like `tasks`, but numbers always mean indexes",
 );
 pub(crate) const INTO: Param = param(
     "namespace",
     ParamKind::Text,
-    "whose it is, in place of `default`",
+    "Namespace to use instead of `default`",
 );
 pub(crate) const TASK_STATE: Param = param(
     "state",
@@ -83,7 +83,7 @@ pub(crate) const TASK_STATE: Param = param(
         "RETRYING",
         "CANCELLED",
     ]),
-    "only tasks in one of these states",
+    "Filter by task state",
 );
 pub(crate) const JOB_STATE: Param = param(
     "state",
@@ -95,12 +95,12 @@ pub(crate) const JOB_STATE: Param = param(
         "PARTIALLY_COMPLETED",
         "CANCELLED",
     ]),
-    "only those in one of these states",
+    "Filter by state",
 );
 pub(crate) const OWNER: Param = param(
     "owner",
     ParamKind::Text,
-    "only those made with a token of this name or id",
+    "Filter by the name or ID of the creator's token",
 );
 pub(crate) const ORDER: Param = param(
     "order",
@@ -110,29 +110,32 @@ pub(crate) const ORDER: Param = param(
 pub(crate) const CREATED_AFTER: Param = param(
     "created_after",
     ParamKind::Time,
-    "only those from then or later",
+    "Only items created at or after this time",
 );
-pub(crate) const CREATED_BEFORE: Param =
-    param("created_before", ParamKind::Time, "only earlier ones");
+pub(crate) const CREATED_BEFORE: Param = param(
+    "created_before",
+    ParamKind::Time,
+    "Only items created before this time",
+);
 pub(crate) const WAIT: Param = param(
     "wait",
     ParamKind::Duration(600),
-    "answer when it is over, or as it is after this time, such as 60s; at most 10m",
+    "Wait up to this long for the work to finish, then return its current state; for example `60s`, at most `10m`",
 );
 pub(crate) const ACCESS_TOKEN: Param = param(
     "access_token",
     ParamKind::Text,
-    "a viewer's or submitter's token, for a browser's EventSource, which sends no header",
+    "A viewer or submitter token, for a browser's `EventSource`, which cannot set headers",
 );
 pub(crate) const LAST_EVENT: Param = param(
     "last_event_id",
     ParamKind::Text,
-    "of server-sent events: go on after this one; the header Last-Event-ID counts above it",
+    "Resume after this server-sent event. The `Last-Event-ID` header overrides this parameter",
 );
 pub(crate) const OUTPUT_FORMAT: Param = param(
     "format",
     ParamKind::Choice(&["raw", "sse"]),
-    "bytes, or server-sent events; counts above Accept",
+    "Raw bytes or server-sent events. Overrides `Accept`",
 );
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];
 pub(crate) const LIST_JOBS: &[Param] = &[
@@ -147,16 +150,16 @@ pub(crate) const LIST_JOBS: &[Param] = &[
     param(
         "finished_after",
         ParamKind::Time,
-        "only those that ended then or later",
+        "Only items that finished at or after this time",
     ),
     param(
         "finished_before",
         ParamKind::Time,
-        "only those that ended earlier",
+        "Only items that finished before this time",
     ),
     OWNER,
-    param("name", ParamKind::Text, "only those with this name"),
-    param("group", ParamKind::Text, "only those of this group"),
+    param("name", ParamKind::Text, "Filter by name"),
+    param("group", ParamKind::Text, "Filter by group"),
 ];
 
 pub(crate) const fn row(
@@ -205,7 +208,7 @@ pub(crate) const fn row(
     }
 }
 
-/// Whether a path names one thing.
+/// Whether a path identifies a single resource.
 const fn names_one(path: &str) -> bool {
     let bytes = path.as_bytes();
     let mut i = 0;

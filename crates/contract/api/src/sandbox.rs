@@ -1,93 +1,93 @@
-//! Sandboxes on the wire.
+//! API types for sandboxes.
 
 use prism_types::{Labels, NodeId, Reason, Resources, SandboxId, SandboxState, TimeMs};
 
 wire! {
-    /// A sandbox to make.
+    /// Request to create a sandbox.
     #[request]
     pub struct SandboxCreate {
-        /// Its name; unique among the living.
+        /// Name, unique among active sandboxes.
         pub name: Option<String>,
-        /// Whose it is; `default` unless said.
+        /// Owning namespace. Default: `default`.
         pub namespace: Option<String>,
-        /// Root file system: `host` (unless said) or a loaded image.
+        /// Root file system: `host` (the default) or an image name.
         pub image: Option<String>,
         /// Snapshot to start from.
         pub snapshot: Option<String>,
-        /// What it is given, and limited to.
+        /// Resource requests and limits.
         pub resources: Option<Resources>,
-        /// Most processes and threads.
+        /// Maximum number of processes and threads.
         pub pids: Option<u32>,
         /// Environment of every exec.
         pub env: Option<Labels>,
-        /// Its lease of life, such as `30m`; one hour unless said, `0` for ever.
+        /// Lifetime, such as `30m`, or `0` for no limit. Default: `1h`.
         pub timeout: Option<String>,
-        /// For finding it again.
+        /// Labels for filtering.
         pub labels: Option<Labels>,
     }
 
     /// A sandbox.
     pub struct SandboxView {
-        /// Its id.
+        /// Unique ID.
         pub id: SandboxId,
-        /// Its name.
+        /// Sandbox name.
         pub name: Option<String>,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: String,
-        /// Name of the token that made it, if that is known.
+        /// Name of the creator's token, if known.
         pub owner: Option<String>,
-        /// Id of that token.
+        /// ID of the creator's token.
         pub owner_token: Option<prism_types::TokenId>,
-        /// Its state.
+        /// Current state.
         pub status: SandboxState,
         /// Root file system.
         pub image: String,
-        /// The snapshot it started from.
+        /// Snapshot that the sandbox was created from.
         pub snapshot: Option<String>,
-        /// What it is given.
+        /// Resource requests and limits.
         pub resources: Resources,
-        /// Most processes and threads.
+        /// Maximum number of processes and threads.
         pub pids: u32,
-        /// Id of its node.
+        /// ID of the sandbox's node.
         pub node_id: Option<NodeId>,
-        /// Name of its node.
+        /// Name of the sandbox's node.
         pub node: Option<String>,
-        /// Its labels.
+        /// Key-value labels.
         pub labels: Labels,
-        /// When it was accepted.
+        /// Submission time.
         pub created: TimeMs,
-        /// When it started.
+        /// Start time.
         pub started: Option<TimeMs>,
-        /// When it was over.
+        /// Finish time.
         pub finished: Option<TimeMs>,
-        /// When its lease of life ends.
+        /// Expiry time.
         pub expires: Option<TimeMs>,
-        /// Why it is not running.
+        /// Why the sandbox is not running.
         pub reason: Option<Reason>,
-        /// The same for people.
+        /// Human-readable explanation of `reason`.
         pub message: Option<String>,
-        /// `true` when it is over and can be started again with its files.
+        /// `true` if the sandbox has stopped and can be restarted with its files.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub kept: Option<bool>,
-        /// When those files are removed, unless they stay until it is deleted.
+        /// Time at which a stopped sandbox's files expire, if they do.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub kept_until: Option<TimeMs>,
-        /// Its `network`, `publish`, `secrets`, `volumes` and `devices`, where it has any.
+        /// The sandbox's `network`, `publish`, `secrets`, `volumes` and `devices`, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub attached: Option<serde_json::Value>,
     }
 
-    /// A new lease of life for a sandbox, counted from now.
+    /// Request to reset a sandbox's lifetime, counted from now.
     #[request]
     pub struct TimeoutBody {
-        /// Such as `30m`; for ever when left out or `0`.
+        /// New lifetime, such as `30m`. No limit if omitted or `0`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub timeout: Option<String>,
     }
 }
 
 impl SandboxCreate {
-    /// A sandbox with every default.
+    /// Creates a request with all defaults.
     pub const fn empty() -> Self {
         Self {
             name: None,

@@ -1,6 +1,4 @@
-//! How a wire type describes itself: its JSON Schema and a sample, both made from the same definition as its fields.
-//!
-//! Never reads a value at run time; the OpenAPI document and the tests call it.
+//! JSON Schemas and sample values of the API types, for the OpenAPI document and tests.
 
 use std::collections::BTreeMap;
 
@@ -14,35 +12,35 @@ use serde_json::{Value, json};
 /// Named schemas, as `components.schemas` of the document.
 pub type Definitions = BTreeMap<String, Value>;
 
-/// Puts a schema among the named ones, which generators make a type of, and refers to it.
+/// Registers a named schema, for which generators emit a type, and returns a reference to it.
 pub(crate) fn named(name: &str, schema: Value, defs: &mut Definitions) -> Value {
     defs.insert(name.to_owned(), schema);
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
 
-/// A text, for which a number may stand. Of a union of types generators would make a class to be wrapped around each value.
+/// Schema for a string or number. Avoids a union, for which generators would emit a wrapper class.
 pub(crate) fn scalar(doc: &str) -> Value {
     json!({"not": {"type": "object"}, "description": doc})
 }
 
-/// A type that can describe its JSON.
+/// A type with a JSON Schema.
 pub trait Described: Sized {
     /// Whether a field of this type may be absent.
     const OPTIONAL: bool = false;
 
-    /// Its schema; named parts are put into `defs` and referred to.
+    /// Returns the schema and adds any named schemas that it references to `defs`.
     fn schema(defs: &mut Definitions) -> Value;
 
-    /// A value of it, for examples and tests.
+    /// Returns a sample value for examples and tests.
     fn sample() -> Self;
 }
 
-/// One answer of a list.
+/// One page of a list response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Page<T> {
     /// The items, in a stable order.
     pub items: Vec<T>,
-    /// Pass it as `cursor` to go on; `null` at the end.
+    /// Value to pass as `cursor` for the next page; `null` on the last page.
     pub next: Option<String>,
 }
 
@@ -62,7 +60,7 @@ impl<T: Described> Described for Page<T> {
             "required": ["items", "next"],
             "properties": {
                 "items": {"type": "array", "items": item},
-                "next": {"type": ["string", "null"], "description": "pass it as cursor to go on; null at the end"},
+                "next": {"type": ["string", "null"], "description": "Value to pass as `cursor` for the next page; `null` on the last page."},
             },
         });
         named(&name, page, defs)
@@ -129,8 +127,8 @@ plain! {
     f64 => {"type": "number"}, 0.5;
     Value => {"description": "any JSON value"}, json!({"accuracy": 0.97});
     TimeMs => {"type": "integer", "minimum": 0, "description": "Unix time in milliseconds"}, TimeMs(1_700_000_000_000);
-    MilliCpu => {"type": "string", "description": "cores (2, 0.5) or thousandths of a core (500m)"}, MilliCpu(500);
-    Bytes => {"type": "string", "description": "bytes (4096) or with a unit (256Mi)"}, Bytes::mib(256);
+    MilliCpu => {"type": "string", "description": "cores such as `0.5`, or millicores such as `500m`"}, MilliCpu(500);
+    Bytes => {"type": "string", "description": "bytes, or a size such as `256Mi`"}, Bytes::mib(256);
     Name => {"type": "string", "pattern": "^[a-z0-9-]{1,63}$"}, "sample".parse().expect("a name");
     Labels => {"type": "object", "additionalProperties": {"type": "string"}}, Labels::from([("team".to_owned(), "blue".to_owned())]);
     [f64; 3] => {"type": "array", "items": {"type": "number"}, "minItems": 3, "maxItems": 3}, [0.5, 0.4, 0.3];
@@ -154,7 +152,7 @@ impl Described for Resources {
                 "cpu": MilliCpu::schema(defs),
                 "memory": Bytes::schema(defs),
                 "disk": Bytes::schema(defs),
-                "gpu": {"type": "string", "description": "GPUs, or a share of one such as 0.25"},
+                "gpu": {"type": "string", "description": "number of GPUs, or a fraction of one such as `0.25`"},
             },
         });
         defs.insert("Resources".to_owned(), schema);

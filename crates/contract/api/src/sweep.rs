@@ -1,4 +1,4 @@
-//! Sweeps on the wire.
+//! API types for sweeps. A beam is one trial of a sweep.
 
 use prism_types::{JobId, JobState, Labels, Reason, TimeMs};
 use serde_json::{Map, Value};
@@ -6,202 +6,205 @@ use serde_json::{Map, Value};
 use crate::TaskCounts;
 
 words! {
-    /// How a beam ended.
+    /// Final status of a beam.
     pub enum BeamStatus {
         /// Completed.
         Done = "done",
-        /// Given up by the sweep's rule; its last metrics are its result.
+        /// Stopped by the early stopping rule. The last metrics are the result.
         EarlyStopped = "early_stopped",
-        /// Completed, and cannot be best: in Hyperband or a population its point failed or had no value in a longer run.
+        /// Completed but excluded from ranking, because the same point failed or had no value in a
+        /// longer Hyperband or population run.
         Withdrawn = "withdrawn",
-        /// Failed for good.
+        /// Failed with no retries left.
         Failed = "failed",
-        /// Ended by request.
+        /// Cancelled before completion.
         Cancelled = "cancelled",
     }
 
 }
 
 wire! {
-    /// A beam that is over: one point, run by one runner.
+    /// A finished beam: one trial of one point by one runner.
     pub struct BeamView {
-        /// Its index.
+        /// Beam index.
         pub index: u32,
-        /// Its point.
+        /// Parameter values.
         pub point: Map<String, Value>,
-        /// Its runner; `main` in a sweep with one.
+        /// Runner name; `main` if the sweep has a single program.
         pub runner: String,
-        /// The beam that it went on from, in Hyperband and population based training.
+        /// Index of the beam that this one resumed from, in Hyperband and population-based
+        /// training.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub parent: Option<u32>,
-        /// How it ended.
+        /// Final status of a beam.
         pub status: BeamStatus,
-        /// The last JSON line it printed; `null` if none.
+        /// Last JSON line that the beam printed; `null` if none.
         pub result: Option<Value>,
-        /// Why it is not done.
+        /// Why the status is not `done`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub reason: Option<Reason>,
-        /// The same for people.
+        /// Human-readable explanation of `reason`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message: Option<String>,
-        /// The attempt that counts, from 1.
+        /// Number of the recorded attempt, starting at 1.
         pub attempt: u32,
-        /// Name of the node it ran on.
+        /// Node that ran the beam.
         pub node: Option<String>,
-        /// When that attempt started.
+        /// Start time of the recorded attempt.
         pub started: Option<TimeMs>,
         /// Wall time, milliseconds.
         pub wall_ms: Option<u64>,
-        /// Processor time, microseconds.
+        /// CPU time in microseconds.
         pub cpu_us: Option<u64>,
-        /// Highest memory use, bytes.
+        /// Peak memory use in bytes.
         pub memory_peak: Option<u64>,
     }
 
-    /// A beam that is not over.
+    /// An unfinished beam.
     pub struct PendingBeam {
-        /// Its index.
+        /// Beam index.
         pub index: u32,
-        /// Its point.
+        /// Parameter values.
         pub point: Map<String, Value>,
-        /// Its runner.
+        /// Runner name.
         pub runner: String,
         /// `queued`, `assigned`, `running` or `retrying`.
         pub status: String,
-        /// The last line with the sweep's metric that it has printed.
+        /// Latest output line that contains the sweep's metric.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub metrics: Option<Value>,
     }
 
     /// The best beam so far.
     pub struct BestBeam {
-        /// Its index.
+        /// Beam index.
         pub index: u32,
-        /// Its point.
+        /// Parameter values.
         pub point: Map<String, Value>,
-        /// Its runner.
+        /// Runner name.
         pub runner: String,
-        /// Its result.
+        /// The beam's result.
         pub result: Value,
-        /// With `repeat` it is the best seed of the point with the best mean: the objective of each of that point's seeds.
+        /// With `repeat`, the objective value for each seed of this point. The best beam is then
+        /// the best seed of the point with the best mean.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub seeds: Option<Vec<f64>>,
     }
 
-    /// What is best.
+    /// The metric that ranks beams.
     pub struct ObjectiveView {
         /// `maximize` or `minimize`.
         pub direction: String,
-        /// Field of the result.
+        /// Result field to optimise.
         pub metric: String,
     }
 
-    /// One runner's answer to the task.
+    /// The result of one runner.
     pub struct RunnerOutput {
-        /// Its name.
+        /// Runner name.
         pub runner: String,
-        /// Its result; `null` if none.
+        /// The runner's result; `null` if none.
         pub output: Option<Value>,
         /// `done`, `early_stopped`, `failed`, `cancelled`, or a pending beam's status.
         pub status: String,
     }
 
-    /// The command over all results.
+    /// The aggregate task, which runs over all results.
     pub struct AggregateView {
-        /// Its state: `queued`, `running`, `done`, `failed` and so on.
+        /// Current state, such as `queued`, `running`, `done` or `failed`.
         pub status: String,
-        /// What it printed last as JSON.
+        /// Last JSON line that the task printed.
         pub result: Option<Value>,
-        /// Why it failed.
+        /// Failure reason, if any.
         pub reason: Option<Reason>,
-        /// The same for people.
+        /// Human-readable explanation of `reason`.
         pub message: Option<String>,
     }
 
     /// A sweep in a list.
     pub struct SweepSummary {
-        /// Its id.
+        /// Unique ID.
         pub id: JobId,
-        /// Its name.
+        /// Sweep name.
         pub name: String,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: String,
-        /// Name of the token that made it, if that is known.
+        /// Name of the creator's token, if known.
         pub owner: Option<String>,
-        /// Id of that token.
+        /// ID of the creator's token.
         pub owner_token: Option<prism_types::TokenId>,
-        /// What it is for.
+        /// Description from the spec's `task` field.
         pub task: String,
-        /// Its state.
+        /// Current state.
         pub status: JobState,
-        /// Whether nothing new of it is placed, by request.
+        /// Whether scheduling of new tasks is paused.
         pub paused: bool,
         /// Beams (and the aggregate) by state.
         pub counts: TaskCounts,
-        /// What is best.
+        /// The metric that ranks beams.
         pub objective: Option<ObjectiveView>,
         /// The best beam so far.
         pub best: Option<BestBeam>,
-        /// Its labels.
+        /// Key-value labels.
         pub labels: Labels,
-        /// When it was accepted.
+        /// Submission time.
         pub created: TimeMs,
-        /// When it was over.
+        /// Finish time.
         pub finished: Option<TimeMs>,
     }
 
     /// A sweep with all its beams.
     pub struct SweepView {
-        /// Its id.
+        /// Unique ID.
         pub id: JobId,
-        /// Its name.
+        /// Sweep name.
         pub name: String,
-        /// Whose it is.
+        /// Owning namespace.
         pub namespace: String,
-        /// Name of the token that made it, if that is known.
+        /// Name of the creator's token, if known.
         pub owner: Option<String>,
-        /// Id of that token.
+        /// ID of the creator's token.
         pub owner_token: Option<prism_types::TokenId>,
-        /// What it is for: the one task that goes to every runner.
+        /// Description from the spec's `task` field, passed to every runner.
         pub task: String,
-        /// Its state.
+        /// Current state.
         pub status: JobState,
-        /// Whether nothing new of it is placed, by request.
+        /// Whether scheduling of new tasks is paused.
         pub paused: bool,
-        /// What is best.
+        /// The metric that ranks beams.
         pub objective: Option<ObjectiveView>,
-        /// Names of the parameters, in the order of the file.
+        /// Parameter names in spec order.
         pub parameters: Vec<String>,
-        /// With how many seeds each point runs; `seed` is the last parameter then.
+        /// Number of seeds per point. If set, `seed` is the last parameter.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub repeat: Option<u32>,
         /// Names of the runners.
         pub runners: Vec<String>,
-        /// Beams that are over, by index.
+        /// Finished beams, sorted by index.
         pub completed: Vec<BeamView>,
-        /// Beams that are not, by index.
+        /// Unfinished beams, sorted by index.
         pub pending: Vec<PendingBeam>,
         /// The best beam so far.
         pub best: Option<BestBeam>,
-        /// Each beam as runner, output and status; only when there are several runners.
+        /// Runner, output and status of each beam. Present only with several runners.
         pub results: Option<Vec<RunnerOutput>>,
-        /// The command over all results, if there is one.
+        /// The aggregate task, if any.
         pub aggregate: Option<AggregateView>,
         /// Beams (and the aggregate) by state.
         pub counts: TaskCounts,
-        /// Whether `completed` and `pending` are left empty, as `?summary` asks.
+        /// Whether `completed` and `pending` are empty because of `?summary`.
         pub truncated: bool,
-        /// Why it did not complete.
+        /// Reason for not completing successfully.
         pub reason: Option<Reason>,
-        /// The same for people.
+        /// Human-readable explanation of `reason`.
         pub message: Option<String>,
-        /// Its labels.
+        /// Key-value labels.
         pub labels: Labels,
-        /// When it was accepted.
+        /// Submission time.
         pub created: TimeMs,
-        /// When its first beam was placed.
+        /// Time at which the first beam was scheduled.
         pub started: Option<TimeMs>,
-        /// When it was over.
+        /// Finish time.
         pub finished: Option<TimeMs>,
     }
 }

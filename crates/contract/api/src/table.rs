@@ -1,5 +1,5 @@
-//! The table of routes: method, path, what it is about, who may, parameters, bodies. The router, the guard, the OpenAPI
-//! document, the authorisation matrix test and the metrics' labels all come from it.
+//! The route table: the single source for routing, authorisation, the OpenAPI document and metric
+//! labels.
 
 use crate::route::Route;
 
@@ -25,7 +25,7 @@ const PARTS: &[&[Route]] = &[
     webhooks::ROUTES,
 ];
 
-/// Every route there is.
+/// All routes.
 pub const ROUTES: &[Route] = &{
     let mut all = [PARTS[0][0]; count(PARTS)];
     concat(PARTS, &mut all);

@@ -1,70 +1,72 @@
-//! Webhooks on the wire.
+//! API types for webhooks.
 
 use prism_types::{Labels, Name, TimeMs};
 
 use crate::{EventView, JobView};
 
 wire! {
-    /// A webhook to make or to replace.
+    /// Request to create or replace a webhook.
     #[request]
     pub struct WebhookBody {
-        /// Where messages are posted to.
+        /// URL that receives the POST requests.
         pub url: String,
-        /// Kinds of events, or families of them; the ends of jobs and sweeps and `sandbox.failed` unless said.
+        /// Event kinds or families to deliver. Default: the final events of jobs and sweeps, and
+        /// `sandbox.failed`.
         pub events: Option<Vec<String>>,
-        /// Only events of jobs and sandboxes that have all of these.
+        /// Delivers only events of jobs and sandboxes that have all these labels.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<Labels>,
-        /// What messages are signed with: `whsec_` and 24 to 64 bytes in base 64. Unless said it stays, or one is made.
+        /// Signing secret: `whsec_` followed by 24 to 64 bytes in Base64. By default the existing
+        /// secret is kept, or a new one is generated.
         pub secret: Option<String>,
     }
 
     /// A webhook.
     pub struct WebhookView {
-        /// Its name.
+        /// Webhook name.
         pub name: Name,
-        /// Whose events it gets.
+        /// Namespace whose events are delivered.
         pub namespace: Name,
-        /// Where messages are posted to.
+        /// URL that receives the POST requests.
         pub url: String,
-        /// Kinds of events, or families of them.
+        /// Event kinds or families to deliver.
         pub events: Vec<String>,
-        /// Only events of work that has all of these.
+        /// Delivers only events of jobs and sandboxes that have all these labels.
         pub labels: Labels,
-        /// Only in the answer to `PUT`.
+        /// Signing secret. Returned only by `PUT`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub secret: Option<String>,
-        /// Name of the token that set it last.
+        /// Name of the token that last updated the webhook.
         pub owner: String,
-        /// When.
+        /// Time of the last update.
         pub updated: TimeMs,
-        /// Messages that have arrived.
+        /// Number of delivered messages.
         pub delivered: u64,
-        /// Messages that are being tried; at most 100, while later ones wait in the event log.
+        /// Number of messages being delivered, up to 100. Later events wait in the event log.
         pub pending: u64,
-        /// Messages that were given up.
+        /// Number of abandoned messages.
         pub dropped: u64,
-        /// Why the last attempt that failed did, until all that is pending has arrived.
+        /// Latest delivery error. Cleared once all pending messages are delivered.
         pub last_error: Option<String>,
     }
 
-    /// What came of a test.
+    /// Result of a test delivery.
     pub struct WebhookTested {
-        /// Whether the receiver answered with 2xx.
+        /// Whether the receiver returned a 2xx status.
         pub delivered: bool,
-        /// Why not.
+        /// Delivery error, if any.
         pub error: Option<String>,
     }
 
-    /// What a webhook's receiver gets.
+    /// The payload posted to a webhook.
     pub struct WebhookMessage {
-        /// What happened.
+        /// The event that triggered the message.
         pub event: EventView,
-        /// The job or sweep that it happened to, as it is when the message is sent.
+        /// The affected job or sweep at the time of sending.
         pub job: Option<JobView>,
-        /// Or the sandbox.
+        /// The affected sandbox.
         pub sandbox: Option<crate::SandboxView>,
-        /// The same in one line.
+        /// One-line summary.
         pub text: String,
     }
 }

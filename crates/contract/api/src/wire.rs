@@ -1,6 +1,5 @@
-//! Two macros that define a wire type once: its serde form, its schema and its sample cannot drift apart.
-//!
-//! A field of type `Option` may be absent in a request and is `null` in an answer; every other field is required.
+//! Macros that derive an API type's serialization, schema and sample from one definition. `Option`
+//! fields may be absent in requests and are `null` in responses; other fields are required.
 
 /// Defines structs. `#[request]` refuses unknown fields.
 macro_rules! wire {
@@ -60,7 +59,7 @@ macro_rules! wire {
     };
 }
 
-/// Defines enums that are plain words on the wire.
+/// Defines enums that serialize as strings.
 macro_rules! words {
     ($($(#[doc = $doc:literal])* pub enum $name:ident {
         $($(#[doc = $vdoc:literal])* $variant:ident = $text:literal),+ $(,)?
@@ -73,7 +72,7 @@ macro_rules! words {
             /// Every value, in order.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// The word on the wire.
+            /// Returns the serialized name.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text),+ }
             }
@@ -103,16 +102,16 @@ macro_rules! words {
 
 use serde_json::{Map, Value, json};
 
-/// A schema with its description (a `$ref` may have one beside it in OpenAPI 3.1).
+/// Adds a description to a schema. OpenAPI 3.1 allows one next to a `$ref`.
 pub(crate) fn described(mut schema: Value, doc: &[&str]) -> Value {
     if let Value::Object(map) = &mut schema
         && !doc.is_empty()
     {
-        let of_type = map
-            .get("description")
-            .and_then(Value::as_str)
-            .map_or(String::new(), |unit| format!(" ({unit})"));
-        map.insert("description".to_owned(), json!(sentence(doc) + &of_type));
+        let mut text = sentence(doc);
+        if let Some(unit) = map.get("description").and_then(Value::as_str) {
+            text = format!("{} ({unit}).", text.trim_end_matches('.'));
+        }
+        map.insert("description".to_owned(), json!(text));
     }
     schema
 }

@@ -1,4 +1,4 @@
-//! The document is complete and true: every row of the table is in it, and what the types print is what it says.
+//! Checks that the OpenAPI document covers every route and matches the serialized types.
 
 use crate::schema;
 

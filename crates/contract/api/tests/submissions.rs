@@ -1,4 +1,4 @@
-//! The schemas of submissions and the reader of `prism-spec` agree, in both directions.
+//! Checks that the submission schemas and the documented fields match the spec parser.
 
 use crate::schema;
 
@@ -137,4 +137,68 @@ fn a_field_that_the_schema_does_not_know_is_refused_by_both() {
     let schema = json!({"$ref": "#/components/schemas/JobSubmission"});
     assert!(schema::check(&document, &schema, &body, "job").is_err());
     assert!(parse_wire(WireKind::Job, serde_json::to_vec(&body).unwrap()).is_err());
+}
+
+/// Returns the path and type of each field that `spec_fields.txt` lists for a kind of spec.
+fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
+    let mut fields = Vec::new();
+    for line in include_str!("../src/spec_fields.txt").lines() {
+        if line.is_empty() || line.starts_with(['#', '/']) {
+            continue;
+        }
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        assert!(cells.len() == 5 && !cells.contains(&""), "{line}");
+        if cells[0].contains(kind) {
+            fields.extend(cells[1].split(", ").map(|path| (path, cells[2])));
+        }
+    }
+    fields
+}
+
+/// Returns the fields that the parser accepts at `path`, from its error for an unknown field.
+fn accepted_fields(noun: &str, path: &str) -> Vec<String> {
+    const UNKNOWN: &str = "zzzzzzzzzzzzzzzz";
+    let mut fields = Vec::new();
+    // A volume accepts different fields once it has a name.
+    for mut body in [json!({UNKNOWN: 1}), json!({UNKNOWN: 1, "name": "a"})] {
+        for key in path.rsplit('.').filter(|key| !key.is_empty()) {
+            body = match key {
+                "files" | "tasks" | "volumes" => json!({key: [body]}),
+                _ => json!({key: body}),
+            };
+        }
+        let file = with(json!({noun: "a"}), body).to_string();
+        let error = prism_spec::parse_file("spec.json", file.as_bytes()).err();
+        let error = error.map(|e| e.to_string()).unwrap_or_default();
+        if let Some((_, hint)) = error.split_once(UNKNOWN)
+            && let Some((_, known)) = hint.split_once("one of ")
+        {
+            fields.extend(known.split(", ").map(str::to_owned));
+        }
+    }
+    fields.sort();
+    fields.dedup();
+    fields
+}
+
+#[test]
+fn the_documented_fields_are_those_that_the_parser_accepts() {
+    for (kind, noun) in [('j', "job"), ('w', "sweep"), ('s', "sandbox")] {
+        let fields = documented_fields(kind);
+        for &(path, value_type) in fields.iter().chain(&[("", "object")]) {
+            let documented_at = match value_type {
+                "file" | "list of files" => "files",
+                "same as `resources`" => "resources",
+                _ => path,
+            };
+            let mut documented: Vec<&str> = fields
+                .iter()
+                .map(|&(field, _)| field.rsplit_once('.').unwrap_or(("", field)))
+                .filter(|&(parent, name)| parent == documented_at && name != "NAME")
+                .map(|(_, name)| name)
+                .collect();
+            documented.sort_unstable();
+            assert_eq!(accepted_fields(noun, path), documented, "{noun}: {path}");
+        }
+    }
 }

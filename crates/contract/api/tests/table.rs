@@ -1,4 +1,5 @@
-//! The table as the guard: what some rows say, written down a second time, and that more rights never open less.
+//! Checks route permissions against an independent list, and that more privileges never reduce
+//! access.
 
 use std::collections::BTreeSet;
 
@@ -85,7 +86,7 @@ fn scope() -> impl Strategy<Value = Scope> {
     })
 }
 
-/// What both scopes are for.
+/// Returns the intersection of two scopes.
 fn meet(a: &Scope, b: &Scope) -> Scope {
     Scope {
         namespaces: common(&a.namespaces, &b.namespaces),

@@ -1,54 +1,52 @@
-//! Why a file is not taken.
+//! Errors from reading or encrypting a backup.
 
 use std::io;
 
-/// Why a file is not taken. Nothing was changed.
+/// Why a backup file was rejected. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// It cannot be read.
-    #[error("it cannot be read: {0}")]
+    /// An I/O operation failed.
+    #[error("cannot read the file: {0}")]
     Io(#[from] io::Error),
-    /// It is something else.
-    #[error("it is no backup of Prism: it does not begin as one does")]
+    /// The file is not a Prism backup.
+    #[error("the file is not a Prism backup")]
     Foreign,
-    /// It is sealed.
-    #[error("it is sealed with a passphrase, which is needed to read it")]
+    /// The file is encrypted and needs a passphrase.
+    #[error("the backup is encrypted and requires a passphrase")]
     Sealed,
-    /// It is not sealed.
-    #[error("it is not sealed, and a passphrase was given: leave that out")]
+    /// A passphrase was given for an unencrypted file.
+    #[error("the backup is not encrypted; omit the passphrase")]
     NotSealed,
-    /// A newer version wrote it.
+    /// The file uses a newer format.
     #[error(
-        "it is of format {found}, and this version of Prism reads up to {known}; use the version that made it, or a newer one"
+        "the backup uses format {found}, but this version of Prism reads up to format {known}; use the version that created it or a newer one"
     )]
     Newer {
-        /// Its version.
+        /// Format version of the file.
         found: u32,
-        /// The newest that is read here.
+        /// Newest supported format version.
         known: u32,
     },
-    /// It is not as it was written.
-    #[error("it is damaged at byte {offset}: {why}")]
+    /// The file is corrupt.
+    #[error("the backup is damaged at byte {offset}: {why}")]
     Damaged {
-        /// Where, from the beginning of the file (of the sealed content, if it is sealed).
+        /// Byte offset in the file, or in the encrypted content if the file is encrypted.
         offset: u64,
-        /// In what way.
+        /// Description of the corruption.
         why: &'static str,
     },
-    /// It ends too early.
-    #[error("it is cut off after {size} bytes: it was not written or copied to its end")]
+    /// The file is truncated.
+    #[error("the backup is truncated after {size} bytes; it was not written or copied completely")]
     Cut {
-        /// Its bytes.
+        /// File size in bytes.
         size: u64,
     },
-    /// The passphrase does not open it.
-    #[error(
-        "the passphrase does not open it: it is another one, or the file was altered in its first 64 KiB"
-    )]
+    /// Decryption with the passphrase failed.
+    #[error("wrong passphrase, or the first 64 KiB of the file were modified")]
     WrongPassphrase,
     /// The passphrase is too short.
-    #[error("a passphrase has at least {PASSPHRASE_MIN} characters: take a longer one", PASSPHRASE_MIN = crate::PASSPHRASE_MIN)]
+    #[error("the passphrase must have at least {PASSPHRASE_MIN} characters", PASSPHRASE_MIN = crate::PASSPHRASE_MIN)]
     Short,
 }
 
@@ -62,7 +60,7 @@ impl From<BackupError> for io::Error {
 }
 
 impl BackupError {
-    /// An error that came through a reader of [`crate::Opener`] as what it was.
+    /// Recovers the original error that [`crate::Opener`] wrapped in an `io::Error`.
     pub(crate) fn of(error: io::Error) -> Self {
         match error.downcast::<Self>() {
             Ok(known) => known,

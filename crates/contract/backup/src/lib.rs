@@ -1,16 +1,14 @@
-//! The file of a backup: what a cluster's state holds at one revision, as keys and values that mean nothing here.
+//! The backup file format: the store's keys and values at one revision, uncompressed and
+//! little-endian. [`Writer`] and [`Reader`] buffer one block at a time: 256 KiB of items, or one
+//! larger item.
 //!
 //! ```text
 //! PRISMBAK  version, 4 bytes
 //! blocks    kind, 1 byte; length, 4 bytes; CRC-32 of both and of the body, 4 bytes; the body
-//!           1  head    what it is a backup of, JSON
-//!           2  items   length of a key, length of its value, key, value; again and again; keys ascend
-//!           3  end     how many items, bytes of their keys and values, SHA-256 of all of the file before this block
+//!           1  head    backup metadata as JSON
+//!           2  items   repeated, in key order: key length, value length, key, value
+//!           3  end     item count, total key and value bytes, SHA-256 of all preceding bytes
 //! ```
-//!
-//! Numbers are little-endian. Nothing is compressed. [`Writer`] writes it, [`Reader`] reads and checks it; neither holds more than one
-//! block, which is one item, or 256 KiB of them. [`Sealer`] and [`Opener`] put a passphrase around such a file, or any other. Used by
-//! control (which takes and restores backups) and by `prismctl` (which keeps, seals and checks the files).
 
 #![forbid(unsafe_code)]
 
@@ -26,42 +24,42 @@ pub use read::Reader;
 pub use seal::{Opener, PASSPHRASE_MIN, SEALED_MAGIC, Sealer};
 pub use write::Writer;
 
-/// What a backup begins with.
+/// Magic bytes at the start of a backup.
 pub const MAGIC: [u8; 8] = *b"PRISMBAK";
-/// The version that is written, and the newest that is read.
+/// Format version to write, and the newest version that can be read.
 pub const VERSION: u32 = 1;
-/// The longest key, in bytes: that of the store.
+/// Maximum key length in bytes, matching the store's limit.
 pub const KEY_MAX: usize = 4096;
-/// The longest value, in bytes: what the store takes in one batch.
+/// Maximum value length in bytes, matching the store's batch limit.
 pub const VALUE_MAX: usize = 160 << 20;
 
-/// Bytes of items after which a block is written.
+/// Buffered bytes at which a block is written.
 const BLOCK: usize = 256 << 10;
-/// Longest body of a block.
+/// Maximum size of a block body.
 const BLOCK_MAX: usize = VALUE_MAX + KEY_MAX + ITEM_HEAD + BLOCK;
-/// Bytes before a block's body.
+/// Size of a block header.
 const BLOCK_HEAD: usize = 9;
-/// Bytes before an item's key.
+/// Size of an item header.
 const ITEM_HEAD: usize = 8;
-/// Longest head.
+/// Maximum size of the metadata block.
 const HEAD_MAX: usize = 16 << 10;
-/// Bytes of the end.
+/// Size of the trailer.
 const END: usize = 48;
 
 const KIND_HEAD: u8 = 1;
 const KIND_ITEMS: u8 = 2;
 const KIND_END: u8 = 3;
 
-/// What a backup is of.
+/// Backup metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// The cluster's id.
+    /// ID of the cluster that was backed up.
     pub cluster: String,
-    /// The revision of its store that this is.
+    /// Store revision of the backup.
     pub revision: u64,
-    /// When it was made, Unix milliseconds.
+    /// Creation time in Unix milliseconds.
     pub made_ms: u64,
-    /// The version of Prism that made it.
+    /// Prism version that created the backup.
     pub prism: String,
 }
 
@@ -74,18 +72,18 @@ pub struct Item {
     pub value: Vec<u8>,
 }
 
-/// What a whole backup holds.
+/// Summary of a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// What it is of.
+    /// Backup metadata.
     pub head: Head,
-    /// Items.
+    /// Number of items.
     pub items: u64,
-    /// Bytes of their keys and values.
+    /// Total size of the keys and values in bytes.
     pub bytes: u64,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub size: u64,
-    /// SHA-256 of the file up to its last block: two backups with the same are the same.
+    /// SHA-256 of everything before the last block. Equal digests mean identical backups.
     pub digest: [u8; 32],
 }
 

@@ -1,5 +1,4 @@
-//! Reading a backup, whoever wrote it: nothing in it is believed before it is checked, and nothing takes more memory than there are bytes
-//! of it.
+//! Reads and validates untrusted backup files. Memory use is bounded by the bytes actually read.
 
 use std::io::{self, Read};
 
@@ -10,18 +9,18 @@ use crate::{
     KIND_HEAD, KIND_ITEMS, MAGIC, SEALED_MAGIC, Summary, VALUE_MAX, VERSION, checksum,
 };
 
-/// Read at once: what says that it is long must first come.
+/// Read size. Reading in steps keeps a forged length from causing a large allocation.
 const STEP: usize = 64 << 10;
 
-/// Reads a backup. What was read is certain only when [`Reader::next`] has answered `None`.
+/// Reads a backup. Items are fully verified only once [`Reader::next`] has returned `None`.
 #[derive(Debug)]
 pub struct Reader<R: Read> {
     source: R,
     head: Head,
-    /// The block that is read from, and how far that is.
+    /// The current block.
     block: Vec<u8>,
     used: usize,
-    /// Where the block begins.
+    /// File offset of the current block.
     begin: u64,
     at: u64,
     last: Option<Vec<u8>>,
@@ -44,10 +43,10 @@ fn size(n: u32) -> usize {
 }
 
 impl<R: Read> Reader<R> {
-    /// Begins, and reads what it is a backup of.
+    /// Opens a backup and reads its metadata.
     ///
     /// # Errors
-    /// When it is none, is sealed, or of a newer version.
+    /// Fails if the file is not a backup, is encrypted or uses a newer format.
     pub fn open(source: R) -> Result<Self, BackupError> {
         let head = Head {
             cluster: String::new(),
@@ -83,19 +82,19 @@ impl<R: Read> Reader<R> {
             });
         }
         if version == 0 {
-            return Err(reader.damaged("it has no version"));
+            return Err(reader.damaged("the format version is missing"));
         }
         reader.begin = reader.at;
         let (kind, body) = reader.next_block()?;
         if kind != KIND_HEAD || body.len() > HEAD_MAX {
-            return Err(reader.damaged("its first block does not say what it is of"));
+            return Err(reader.damaged("the metadata block is missing"));
         }
         let head = serde_json::from_slice(&body);
-        reader.head = head.map_err(|_| reader.damaged("what it says of itself is not readable"))?;
+        reader.head = head.map_err(|_| reader.damaged("the metadata is invalid"))?;
         Ok(reader)
     }
 
-    /// What it is a backup of.
+    /// Returns the backup's metadata.
     pub fn head(&self) -> &Head {
         &self.head
     }
@@ -126,7 +125,7 @@ impl<R: Read> Reader<R> {
         Ok(bytes)
     }
 
-    /// The next block, checked. What is before the end goes into the digest.
+    /// Reads and verifies the next block. All blocks except the trailer are added to the digest.
     fn next_block(&mut self) -> Result<(u8, Vec<u8>), BackupError> {
         self.begin = self.at;
         if self.begin == (MAGIC.len() + 4) as u64 {
@@ -136,7 +135,7 @@ impl<R: Read> Reader<R> {
         let head = self.exactly(BLOCK_HEAD)?;
         let (kind, length) = (head[0], four(&head[1..5]));
         if size(length) > BLOCK_MAX {
-            return Err(self.damaged("a block says that it is longer than any is"));
+            return Err(self.damaged("a block exceeds the size limit"));
         }
         let body = self.exactly(size(length))?;
         if checksum(kind, length, &body) != four(&head[5..9]) {
@@ -149,10 +148,10 @@ impl<R: Read> Reader<R> {
         Ok((kind, body))
     }
 
-    /// The next item; `None` after the last one, when the whole file is as it was written.
+    /// Returns the next item, or `None` once the whole file is verified.
     ///
     /// # Errors
-    /// When it cannot be read, is damaged or cut off.
+    /// Fails if the file is unreadable, corrupt or truncated.
     #[expect(
         clippy::should_implement_trait,
         reason = "an iterator's items would have to be results"
@@ -172,12 +171,12 @@ impl<R: Read> Reader<R> {
                     self.finish(&body)?;
                     return Ok(None);
                 }
-                _ => return Err(self.damaged("a block is of a kind that does not belong there")),
+                _ => return Err(self.damaged("unexpected block type")),
             }
         }
         let item = self.item()?;
         if self.last.as_ref().is_some_and(|last| *last >= item.key) {
-            return Err(self.damaged("the keys in it do not ascend"));
+            return Err(self.damaged("the keys are out of order"));
         }
         self.last = Some(item.key.clone());
         self.items += 1;
@@ -193,7 +192,7 @@ impl<R: Read> Reader<R> {
         };
         let (key, value) = (size(four(&lengths[..4])), size(four(&lengths[4..])));
         if key > KEY_MAX || value > VALUE_MAX {
-            return Err(self.damaged("a key or a value is longer than any is"));
+            return Err(self.damaged("a key or value exceeds the size limit"));
         }
         let Some((bytes, _)) = rest.split_at_checked(key + value) else {
             return Err(self.damaged(short));
@@ -209,22 +208,22 @@ impl<R: Read> Reader<R> {
 
     fn finish(&mut self, end: &[u8]) -> Result<(), BackupError> {
         if end.len() != END {
-            return Err(self.damaged("its end is not as long as it should be"));
+            return Err(self.damaged("the trailer has the wrong length"));
         }
         let (items, bytes) = (eight(&end[..8]), eight(&end[8..16]));
         if (items, bytes) != (self.items, self.bytes) {
-            return Err(self.damaged("it holds more or less than its end says"));
+            return Err(self.damaged("the contents do not match the totals in the trailer"));
         }
         let digest: [u8; 32] = self.hash.clone().finalize().into();
         if digest != end[16..] {
-            return Err(self.damaged("the checksum of the whole does not match"));
+            return Err(self.damaged("the file checksum does not match"));
         }
         self.begin = self.at;
         let mut more = [0];
         loop {
             match self.source.read(&mut more) {
                 Ok(0) => break,
-                Ok(_) => return Err(self.damaged("something follows its end")),
+                Ok(_) => return Err(self.damaged("unexpected data after the trailer")),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(BackupError::of(e)),
             }
@@ -233,10 +232,10 @@ impl<R: Read> Reader<R> {
         Ok(())
     }
 
-    /// Reads to the end, and says what there was.
+    /// Verifies the rest of the file and returns its summary.
     ///
     /// # Errors
-    /// As of [`Reader::next`].
+    /// See [`Reader::next`].
     pub fn check(mut self) -> Result<Summary, BackupError> {
         while self.next()?.is_some() {}
         let digest = self.end.unwrap_or_default();

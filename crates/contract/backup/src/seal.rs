@@ -1,9 +1,10 @@
-//! A passphrase around a file: a key from Argon2id, and ChaCha20-Poly1305 over pieces of 64 KiB, each of which says where it belongs and
-//! whether it is the last (the STREAM construction, as in age). The salt is drawn for each file, so no key seals two.
+//! Passphrase encryption with Argon2id and ChaCha20-Poly1305. Each 64 KiB chunk authenticates its
+//! position and whether it is the last (the STREAM construction, as in age). A random salt gives
+//! every file its own key.
 //!
 //! ```text
 //! PRISMSEA  version, memory in KiB, passes, lanes: 4 bytes each; salt, 16 bytes
-//! pieces    64 KiB and a tag of 16 bytes; the last may be shorter. All of the above is bound to each.
+//! chunks    64 KiB and a tag of 16 bytes; the last may be shorter. Each authenticates the header.
 //! ```
 
 use std::io::{self, Read, Write};
@@ -13,18 +14,18 @@ use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
 use crate::BackupError;
 
-/// What a sealed file begins with.
+/// Magic bytes at the start of an encrypted file.
 pub const SEALED_MAGIC: [u8; 8] = *b"PRISMSEA";
-/// The shortest passphrase, in characters.
+/// Minimum passphrase length in characters.
 pub const PASSPHRASE_MIN: usize = 12;
 
 const VERSION: u32 = 1;
 const HEAD: usize = 40;
 const PIECE: usize = 64 << 10;
 const TAG: usize = 16;
-/// What a new file costs to try a passphrase: memory in KiB, passes, lanes.
+/// Argon2 cost for new files: memory in KiB, passes and parallelism.
 const COST: [u32; 3] = [64 << 10, 3, 1];
-/// What a file may ask for at most: whoever made it may mean no good.
+/// Maximum Argon2 cost, so that a malicious file cannot exhaust resources.
 const COST_MAX: [u32; 3] = [256 << 10, 10, 4];
 
 fn head_of(cost: [u32; 3], salt: &[u8; 16]) -> [u8; HEAD] {
@@ -59,7 +60,8 @@ fn nonce(piece: u64, last: bool) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// Seals what is written to it. One that is dropped before [`Sealer::finish`] leaves a file that is refused as cut off.
+/// An encrypting writer. Dropping it before [`Sealer::finish`] leaves a file that is rejected as
+/// truncated.
 pub struct Sealer<W: Write> {
     sink: W,
     key: LessSafeKey,
@@ -75,10 +77,10 @@ impl<W: Write> std::fmt::Debug for Sealer<W> {
 }
 
 impl<W: Write> Sealer<W> {
-    /// Begins, with random bytes that were never used before.
+    /// Starts an encrypted file. `salt` must be random and never reused.
     ///
     /// # Errors
-    /// The sink's, or that the passphrase is too short.
+    /// Fails if writing fails or the passphrase is too short.
     pub fn new(mut sink: W, passphrase: &str, salt: [u8; 16]) -> Result<Self, BackupError> {
         if passphrase.chars().count() < PASSPHRASE_MIN {
             return Err(BackupError::Short);
@@ -100,17 +102,17 @@ impl<W: Write> Sealer<W> {
         let sealed = self
             .key
             .seal_in_place_append_tag(nonce, bound, &mut self.piece);
-        sealed.map_err(|_| io::Error::other("the cipher refused"))?;
+        sealed.map_err(|_| io::Error::other("encryption failed"))?;
         self.sink.write_all(&self.piece)?;
         self.piece.clear();
         self.count += 1;
         Ok(())
     }
 
-    /// Ends it, and gives back the sink, which is flushed.
+    /// Finishes the file and returns the flushed sink.
     ///
     /// # Errors
-    /// The sink's.
+    /// Returns any error from the sink.
     pub fn finish(mut self) -> io::Result<W> {
         self.seal(true)?;
         self.sink.flush()?;
@@ -128,18 +130,18 @@ impl<W: Write> Write for Sealer<W> {
         Ok(taken)
     }
 
-    /// Nothing before the end: what is in a piece is written when that is full.
+    /// Does nothing: a chunk is written only when it is full or final.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// Reads what was sealed. An error of it that is a [`BackupError`] says so within the `io::Error`.
+/// A decrypting reader. It wraps each [`BackupError`] in an `io::Error`.
 pub struct Opener<R: Read> {
     source: R,
     key: LessSafeKey,
     head: [u8; HEAD],
-    /// Read and not opened yet: the first bytes of the next piece.
+    /// Ciphertext read ahead from the next chunk.
     ahead: Vec<u8>,
     open: Vec<u8>,
     used: usize,
@@ -153,17 +155,17 @@ impl<R: Read> std::fmt::Debug for Opener<R> {
     }
 }
 
-/// Reads until there are so many bytes or no more.
+/// Reads until the buffer has `most` bytes or the source ends.
 fn fill(source: &mut impl Read, bytes: &mut Vec<u8>, most: usize) -> io::Result<()> {
     let left = most.saturating_sub(bytes.len()) as u64;
     source.take(left).read_to_end(bytes).map(drop)
 }
 
 impl<R: Read> Opener<R> {
-    /// Begins, and makes the key, which takes a moment.
+    /// Reads the header and derives the key, which is deliberately slow.
     ///
     /// # Errors
-    /// When it is not sealed, of a newer version, or its head asks for more than it may.
+    /// Fails if the file is unencrypted, uses a newer format or exceeds the Argon2 cost limits.
     pub fn new(mut source: R, passphrase: &str) -> Result<Self, BackupError> {
         let mut bytes = Vec::with_capacity(HEAD);
         fill(&mut source, &mut bytes, HEAD)?;
@@ -190,7 +192,7 @@ impl<R: Read> Opener<R> {
             .zip(COST_MAX)
             .all(|(n, most)| (1..=most).contains(n));
         if number(0) == 0 || !sound || cost[0] < 8 * cost[2] {
-            let why = "its head asks for what no backup does";
+            let why = "the header has invalid encryption parameters";
             return Err(BackupError::Damaged { offset: 8, why });
         }
         Ok(Self {
@@ -205,7 +207,7 @@ impl<R: Read> Opener<R> {
         })
     }
 
-    /// Opens the next piece.
+    /// Decrypts the next chunk.
     fn next(&mut self) -> Result<(), BackupError> {
         // One byte more than a piece says whether another follows.
         fill(&mut self.source, &mut self.ahead, PIECE + TAG + 1)?;
@@ -227,7 +229,7 @@ impl<R: Read> Opener<R> {
             Err(_) if self.count == 0 => return Err(BackupError::WrongPassphrase),
             Err(_) if last => return Err(BackupError::Cut { size }),
             Err(_) => {
-                let why = "a piece of it is not what was sealed";
+                let why = "an encrypted chunk failed authentication";
                 return Err(BackupError::Damaged { offset: at, why });
             }
         };

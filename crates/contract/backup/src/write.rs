@@ -1,4 +1,4 @@
-//! Writing a backup, item by item.
+//! Writes a backup one item at a time.
 
 use std::io::{self, Write};
 
@@ -9,7 +9,8 @@ use crate::{
     VERSION, checksum,
 };
 
-/// Writes a backup. One that is dropped before [`Writer::finish`] leaves a file that is refused as cut off.
+/// Writes a backup. Dropping it before [`Writer::finish`] leaves a file that is rejected as
+/// truncated.
 #[derive(Debug)]
 pub struct Writer<W: Write> {
     sink: W,
@@ -27,10 +28,10 @@ fn invalid(why: &str) -> io::Error {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins one.
+    /// Starts a backup with the given metadata.
     ///
     /// # Errors
-    /// The sink's.
+    /// Returns any error from the sink.
     pub fn new(sink: W, head: Head) -> io::Result<Self> {
         let text = serde_json::to_vec(&head)?;
         let mut writer = Self {
@@ -64,13 +65,13 @@ impl<W: Write> Writer<W> {
         self.raw(body)
     }
 
-    /// Adds an item. Keys come in ascending order.
+    /// Adds an item. Keys must be in ascending order.
     ///
     /// # Errors
-    /// The sink's, or that the key does not follow or one of both is too long.
+    /// Fails if writing fails, the key is out of order, or the key or value is too long.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if self.last.as_deref().is_some_and(|last| last >= key) {
-            return Err(invalid("the keys do not ascend"));
+            return Err(invalid("the keys are out of order"));
         }
         if key.len() > KEY_MAX || value.len() > VALUE_MAX {
             return Err(invalid("a key or a value is too long"));
@@ -98,10 +99,10 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    /// Ends it, and gives back the sink, which is flushed.
+    /// Finishes the file and returns the flushed sink.
     ///
     /// # Errors
-    /// The sink's.
+    /// Returns any error from the sink.
     pub fn finish(mut self) -> io::Result<(Summary, W)> {
         if !self.block.is_empty() {
             self.flush_block()?;

@@ -1,5 +1,4 @@
-//! What is written is read, and nothing else is: every file that is not as it was written is refused, with a reason, and costs no
-//! more than it has bytes.
+//! Checks that backups round-trip and that modified files are rejected with bounded memory use.
 
 use std::io::{Read, Write};
 
@@ -107,7 +106,7 @@ fn every_cut_and_every_flipped_bit_is_found() {
     let mut more = bytes;
     more.push(0);
     let why = read(&more).unwrap_err().to_string();
-    assert!(why.contains("something follows its end"), "{why}");
+    assert!(why.contains("after the trailer"), "{why}");
 }
 
 #[test]
@@ -118,9 +117,9 @@ fn other_files_and_other_versions_are_refused_by_name() {
         other[8..12].copy_from_slice(&n.to_le_bytes());
         read(&other).unwrap_err().to_string()
     };
-    assert!(version(2).contains("it is of format 2, and this version of Prism reads up to 1"));
+    assert!(version(2).contains("format 2"));
     assert!(version(u32::MAX).contains("4294967295"));
-    assert!(version(0).contains("it has no version"));
+    assert!(version(0).contains("version is missing"));
     let tar = vec![0u8; 10_240];
     for foreign in [
         &b""[..],
@@ -130,15 +129,15 @@ fn other_files_and_other_versions_are_refused_by_name() {
         b"\x7fELF and so on",
     ] {
         let why = read(foreign).unwrap_err().to_string();
-        assert!(why.contains("no backup of Prism"), "{why}");
+        assert!(why.contains("not a Prism backup"), "{why}");
     }
     let why = read(&sealed(&bytes)).unwrap_err().to_string();
-    assert!(why.contains("sealed with a passphrase"), "{why}");
+    assert!(why.contains("requires a passphrase"), "{why}");
     let why = opened(&bytes, PASSPHRASE).unwrap_err();
-    assert!(why.contains("not sealed"), "{why}");
+    assert!(why.contains("not encrypted"), "{why}");
 }
 
-/// A block as it is written, with a right checksum.
+/// Encodes a block with a valid checksum.
 fn block(kind: u8, length: u32, body: &[u8]) -> Vec<u8> {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&[kind]);
@@ -167,26 +166,26 @@ fn whoever_makes_a_file_to_do_harm_is_refused_at_once() {
         read(&all).unwrap_err().to_string()
     };
     // Lengths of what never comes take no memory.
-    assert!(with(&block(2, u32::MAX, b"x")).contains("longer than any is"));
-    assert!(with(&block(2, 150 << 20, b"x")).contains("cut off"));
+    assert!(with(&block(2, u32::MAX, b"x")).contains("size limit"));
+    assert!(with(&block(2, 150 << 20, b"x")).contains("truncated"));
     let item = |key: u32, value: u32, rest: &[u8]| {
         let mut body = key.to_le_bytes().to_vec();
         body.extend(value.to_le_bytes());
         body.extend(rest);
         block(2, length(&body), &body)
     };
-    assert!(with(&item(4097, 0, &[0; 5000])).contains("longer than any is"));
-    assert!(with(&item(1, u32::MAX, b"ab")).contains("longer than any is"));
+    assert!(with(&item(4097, 0, &[0; 5000])).contains("size limit"));
+    assert!(with(&item(1, u32::MAX, b"ab")).contains("size limit"));
     assert!(with(&item(1, 5, b"ab")).contains("longer than its block"));
     assert!(with(&block(2, 3, b"abc")).contains("longer than its block"));
-    assert!(with(&block(2, 0, b"")).contains("does not belong there"));
-    assert!(with(&block(9, 0, b"")).contains("does not belong there"));
-    assert!(with(&block(1, length(&said), &said)).contains("does not belong there"));
-    assert!(with(&block(3, 2, b"ab")).contains("not as long"));
-    assert!(with(&block(3, 48, &[0; 48])).contains("checksum of the whole"));
-    assert!(with(&block(3, 48, &[1; 48])).contains("more or less"));
+    assert!(with(&block(2, 0, b"")).contains("block type"));
+    assert!(with(&block(9, 0, b"")).contains("block type"));
+    assert!(with(&block(1, length(&said), &said)).contains("block type"));
+    assert!(with(&block(3, 2, b"ab")).contains("wrong length"));
+    assert!(with(&block(3, 48, &[0; 48])).contains("file checksum"));
+    assert!(with(&block(3, 48, &[1; 48])).contains("totals"));
     let twice = [item(1, 1, b"ab"), item(1, 1, b"ac")].concat();
-    assert!(with(&twice).contains("do not ascend"));
+    assert!(with(&twice).contains("out of order"));
     for head in [&b"no"[..], b"{}", br#"{"cluster":1}"#] {
         assert!(read(&begin(head)).is_err());
     }
@@ -201,7 +200,7 @@ fn what_is_sealed_opens_with_its_passphrase_only() {
         assert_eq!(opened(&bytes, PASSPHRASE).unwrap(), content, "{size}");
     }
     let wrong = opened(&sealed(b"x"), "another passphrase").unwrap_err();
-    assert!(wrong.contains("does not open it"), "{wrong}");
+    assert!(wrong.contains("wrong passphrase"), "{wrong}");
     let short = Sealer::new(Vec::new(), "too short", [0; 16]).unwrap_err();
     assert!(short.to_string().contains("at least 12"), "{short}");
 }
@@ -238,12 +237,12 @@ fn what_is_sealed_shows_nothing_and_every_change_of_it_is_found() {
         let mut bad = bytes.clone();
         bad[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
         let why = opened(&bad, PASSPHRASE).unwrap_err();
-        assert!(why.contains("asks for what no backup does"), "{why}");
+        assert!(why.contains("encryption parameters"), "{why}");
     }
     let mut newer = bytes;
     newer[8] = 2;
     let why = opened(&newer, PASSPHRASE).unwrap_err();
-    assert!(why.contains("it is of format 2"), "{why}");
+    assert!(why.contains("format 2"), "{why}");
 }
 
 proptest! {

@@ -1,4 +1,5 @@
-//! Calls to a node about channels into its sandboxes, and about snapshots. New variants go to the end.
+//! Node RPCs for sandbox channels and snapshots. Append new variants to keep the encoding
+//! compatible.
 
 use bytes::Bytes as Blob;
 use prism_spec::ImageRef;
@@ -7,65 +8,66 @@ use serde::{Deserialize, Serialize};
 
 use crate::SnapshotInfo;
 
-/// What is done with a channel, which is named by a number. None waits for long, and one that is not used for a minute is closed.
+/// An operation on a numbered channel. Calls never block for long. A channel is closed after one
+/// idle minute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChannelCall {
-    /// Opens one.
+    /// Opens a channel.
     Open(Endpoint),
-    /// Opens one for the next connection to one that listens.
+    /// Accepts the next connection on a listening channel.
     Accept(u64),
-    /// Takes at most so many bytes; with 0 it only counts as a use.
+    /// Reads up to this many bytes. A length of 0 acts as a keepalive.
     Read(u64, u32),
-    /// Gives bytes, and whether they are the last.
+    /// Writes bytes. The flag marks the end of the stream.
     Write(u64, Blob, bool),
-    /// Closes it; fails as its far end did.
+    /// Closes the channel and returns any error from the sandbox side.
     Close(u64),
 }
 
-/// What came of a [`ChannelCall`].
+/// Response to a [`ChannelCall`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChannelAnswer {
     /// A new channel.
     Opened(u64),
     /// Bytes that were read.
     Data(Blob),
-    /// So many bytes were taken.
+    /// Number of bytes accepted.
     Taken(u64),
-    /// Nothing came in time.
+    /// The call timed out with no data.
     NotYet,
-    /// Nothing more will come.
+    /// End of the stream.
     End,
 }
 
-/// What is done with snapshots; each is answered with those that it was about.
+/// A snapshot operation. The response lists the affected snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotCall {
-    /// Saves a sandbox's files, under a name or without.
+    /// Creates a snapshot with an optional name.
     Take(SandboxId, Option<Name>),
-    /// Lists all.
+    /// Lists all snapshots.
     List,
-    /// Removes one, by id.
+    /// Removes a snapshot by ID.
     Remove(String),
-    /// Lists those that were neither taken nor started from for so long. Since version 8 of the session.
+    /// Lists snapshots not created or used within this time. Since protocol version 8.
     Unused(Millis),
 }
 
-/// A snapshot with what outlasts its sandbox; one of an earlier version lacks that.
+/// A snapshot and the metadata that outlives its sandbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// What every version knows.
+    /// Metadata available in all versions.
     pub info: SnapshotInfo,
-    /// The rest.
+    /// Additional metadata, absent in snapshots from older versions.
     pub origin: Option<SnapshotOrigin>,
 }
 
-/// Whose a snapshot is, and what it lies on.
+/// A snapshot's name, namespace and base image.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SnapshotOrigin {
-    /// Unique in its namespace.
+    /// Snapshot name, unique within its namespace.
     pub name: Option<Name>,
-    /// That of its sandbox.
+    /// Namespace of the source sandbox.
     pub namespace: Name,
-    /// That of its sandbox.
+    /// Image of the source sandbox.
     pub image: ImageRef,
 }

@@ -1,11 +1,12 @@
-//! Calls about what a node keeps beside its runs, and what a worker asks its leader for. Since version 9 of the session; new variants go to the end.
+//! RPCs for content, images, volumes and keys, and a worker's requests to the leader. Since
+//! protocol version 9. Append new variants to keep the encoding compatible.
 
 use bytes::Bytes as Blob;
 use prism_spec::Piece;
 use prism_types::{Bytes, Id, JobId, Name, TaskRef};
 use serde::{Deserialize, Serialize};
 
-/// Bytes that no log shows.
+/// Bytes that are redacted in logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opaque(pub Blob);
 
@@ -15,74 +16,74 @@ impl std::fmt::Debug for Opaque {
     }
 }
 
-/// A look at the contents of a scope, which one node may take at another's.
+/// A read of a content scope, which one node may request from another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContentQuery {
-    /// [`DataAnswer::Size`] of a digest.
+    /// Looks up a digest and returns [`DataAnswer::Size`].
     Size(String),
-    /// [`DataAnswer::Bytes`] of a batch.
+    /// Reads a batch of ranges and returns [`DataAnswer::Bytes`].
     Read(Vec<Piece>),
 }
 
 /// A call to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataCall {
-    /// Which of these digests a namespace lacks: [`DataAnswer::Missing`].
+    /// Returns the digests that a namespace lacks, as [`DataAnswer::Missing`].
     Missing(Name, Vec<String>),
-    /// Takes a batch.
+    /// Stores a batch of content.
     Write(Name, Vec<Piece>, Opaque),
-    /// Looks into a scope.
+    /// Queries a content scope.
     Content(String, ContentQuery),
-    /// Gets these trees whole, and keeps them for a job if one is named.
+    /// Fetches these trees completely and pins them for the job, if given.
     Hold(Name, Vec<String>, Option<JobId>),
-    /// The manifest of a task's outputs: [`DataAnswer::Bytes`].
+    /// Returns a task's output manifest as [`DataAnswer::Bytes`].
     Outputs(TaskRef),
-    /// A piece of one of them: [`DataAnswer::Bytes`].
+    /// Returns part of an output file as [`DataAnswer::Bytes`].
     Output(JobId, Piece),
-    /// An image's name with its digest, asked of its registry anew if so said: [`DataAnswer::Image`].
+    /// Resolves an image name to [`DataAnswer::Image`]. The flag forces a registry lookup.
     Resolve(String, bool),
-    /// Gets such an image.
+    /// Pulls a resolved image.
     Pull(String),
-    /// [`DataAnswer::Usage`]: each image that is being pulled, with the bytes that have come and all.
+    /// Returns the downloaded and total bytes of each active pull as [`DataAnswer::Usage`].
     Pulls,
     /// Removes an image.
     RemoveImage(String),
-    /// Makes a managed volume by its key, unless it is there.
+    /// Creates the managed volume with this key if it does not exist.
     CreateVolume(String, Bytes),
-    /// Removes one that nothing uses.
+    /// Removes an unused volume.
     RemoveVolume(String),
-    /// [`DataAnswer::Usage`]: each managed volume, with the bytes that it holds and may hold.
+    /// Returns the usage and limit of each managed volume as [`DataAnswer::Usage`].
     Volumes,
-    /// A server's sealing key by its id: [`DataAnswer::Bytes`].
+    /// Returns a server's secret encryption key by ID, as [`DataAnswer::Bytes`].
     Key(u64),
-    /// Has a server keep one.
+    /// Stores a secret encryption key on a server.
     KeepKey(u64, Opaque),
 }
 
-/// What came of a [`DataCall`] or a [`Want`].
+/// Response to a [`DataCall`] or a [`Want`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataAnswer {
-    /// It is done.
+    /// Success with no data.
     Done,
-    /// Bytes.
+    /// The requested bytes.
     Bytes(Opaque),
     /// A number of bytes.
     Size(u64),
-    /// Digests, each with the first byte that is missing.
+    /// Digests, each with the offset of its first missing byte.
     Missing(Vec<(String, u64)>),
     /// `NAME@sha256:DIGEST`
     Image(String),
-    /// Names, each with a part and a whole.
+    /// Names, each with current and total bytes.
     Usage(Vec<(String, u64, u64)>),
 }
 
 impl DataAnswer {
-    /// One of bytes.
+    /// Creates a response that carries bytes.
     pub fn bytes(bytes: impl Into<Blob>) -> Self {
         Self::Bytes(Opaque(bytes.into()))
     }
 
-    /// Its bytes; none if it is of another kind.
+    /// Returns the bytes, or an empty buffer for other variants.
     pub fn into_bytes(self) -> Blob {
         match self {
             Self::Bytes(bytes) => bytes.0,
@@ -91,19 +92,19 @@ impl DataAnswer {
     }
 }
 
-/// What a worker asks its leader for.
+/// A request from a worker to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
-    /// The value of a secret, for a job or sandbox that was placed on it.
+    /// Requests a secret for a job or sandbox scheduled on this worker.
     Secret(Id, String),
-    /// Contents of a scope from another node; with the digest of an image, from one that has that.
+    /// Requests content from another node. An image digest selects a node that has that image.
     Content(String, Option<String>, ContentQuery),
-    /// That another node pulls the image of this job or sandbox.
+    /// Asks another node to pull the image of this job or sandbox.
     Image(Id),
 }
 
 impl DataCall {
-    /// [`DataCall::Hold`] of a job's trees.
+    /// Builds a [`DataCall::Hold`] for a job's trees.
     pub fn hold(spec: &prism_spec::JobSpec, job: Option<JobId>) -> Self {
         let trees = spec.project.trees.iter().map(|tree| tree.sha256.clone());
         Self::Hold(spec.namespace.clone(), trees.collect(), job)

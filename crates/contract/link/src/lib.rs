@@ -1,8 +1,6 @@
-//! What the control plane and a worker say to each other, and what the gateway asks of a node.
-//!
-//! Data and traits; nothing runs here and nothing is sent from here. On one machine the two ends are joined by a pair of
-//! bounded queues ([`pair`]); the messages are made to cross a network unchanged. How two ends find out what they see differently is
-//! in [`resume`], as plain functions.
+//! The protocol between the control plane and workers, and the gateway's RPCs to nodes. This crate
+//! does no I/O: the same messages travel over a network or in-process queues ([`pair`]). [`resume`]
+//! reconciles state after a reconnect.
 
 #![forbid(unsafe_code)]
 

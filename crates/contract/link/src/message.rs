@@ -1,4 +1,4 @@
-//! The messages of a worker's session, and the two ends of one.
+//! Messages and endpoints of a worker session.
 
 use std::sync::Arc;
 
@@ -13,30 +13,30 @@ use tokio::sync::mpsc;
 use crate::resume::{Difference, Sum, Summary};
 use crate::{NodeFacts, Readings};
 
-/// Messages that fit between the ends; a full queue makes the sender wait.
+/// Queue capacity in messages. A full queue blocks the sender.
 const QUEUE: usize = 1024;
 
-/// What a worker says first. What it holds it names here, or sums up in a [`Resume`].
+/// A worker's opening message. Its work is listed here or summarised in a [`Resume`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Who.
+    /// Node ID.
     pub node: NodeId,
-    /// Its name.
+    /// Node name.
     pub name: Name,
-    /// Its labels.
+    /// Key-value labels.
     pub labels: Labels,
-    /// What it offers.
+    /// Total schedulable resources.
     pub capacity: Resources,
-    /// What it is.
+    /// Hardware and software of the node.
     pub facts: NodeFacts,
-    /// Every task it holds: waiting, running, or over and not acknowledged.
+    /// Tasks that are queued, running, or finished but unacknowledged.
     pub tasks: Vec<(TaskRef, Holding)>,
-    /// Every sandbox it holds.
+    /// All sandboxes on the worker.
     pub sandboxes: Vec<(SandboxId, SandboxStatus)>,
 }
 
 impl Hello {
-    /// Of a node that offers, tells and holds nothing.
+    /// Creates a message with no capacity, facts or work.
     pub fn empty(node: NodeId, name: Name) -> Self {
         Self {
             node,
@@ -50,54 +50,55 @@ impl Hello {
     }
 }
 
-/// What a worker says first since version 3 of the session.
+/// A worker's opening message since protocol version 3.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Resume {
-    /// Who it is; what it holds is not in it.
+    /// The worker's identity, without its tasks and sandboxes.
     pub hello: Hello,
-    /// What it holds.
+    /// Summary of the worker's state.
     pub summary: Summary,
 }
 
-/// How far a task is on its worker.
+/// State of a task on its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holding {
     /// Not started.
     Waiting,
-    /// Runs since.
+    /// Running since this time.
     Running(TimeMs),
-    /// Over; its outcome is being reported.
+    /// Finished, with the outcome not yet acknowledged.
     Over,
 }
 
-/// How a sandbox is on its worker.
+/// State of a sandbox on its worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SandboxStatus {
-    /// Takes execs since.
+    /// Accepting execs since this time.
     Running(TimeMs),
-    /// Over; why.
+    /// Exited, with this report.
     Exited(RunReport),
 }
 
-/// How one attempt of a task ended.
+/// Outcome of one task attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskOutcome {
-    /// Which attempt.
+    /// The task attempt.
     pub task: TaskRef,
-    /// How.
+    /// Exit status and resource usage.
     pub report: RunReport,
-    /// The last JSON object line of its standard output (at most 64 KiB), as it was printed.
+    /// Last JSON object line of standard output, verbatim, up to 64 KiB.
     pub result: Option<String>,
-    /// The end of its standard error (or of its standard output if that is empty), when it failed; at most 2 KiB.
+    /// On failure, the last 2 KiB of standard error, or of standard output if standard error is
+    /// empty.
     pub tail: String,
 }
 
 /// A metric that a task printed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TaskMetric {
-    /// Which attempt.
+    /// The task attempt.
     pub task: TaskRef,
-    /// How many metric lines it has printed, this one included.
+    /// Number of metric lines so far, including this one.
     pub step: u32,
     /// The value.
     pub value: f64,
@@ -105,164 +106,172 @@ pub struct TaskMetric {
     pub line: String,
 }
 
-/// What a worker tells the control plane.
+/// A message from a worker to the control plane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToControl {
-    /// Opens the session. Said again in it when what the node is has changed (an image was loaded).
+    /// Opens the session. Sent again when the node's facts change, such as after loading an image.
     Hello(Box<Hello>),
-    /// Renews the lease; `credits` is how many tasks it wants to have waiting, besides those that run.
+    /// Renews the node's lease and reports its load.
     Heartbeat {
         /// Measurements.
         readings: Readings,
-        /// Tasks wanted waiting.
+        /// Number of tasks that the worker wants queued in addition to those running.
         credits: u32,
     },
     /// Tasks started.
     Started(Vec<(TaskRef, TimeMs)>),
-    /// Tasks ended; told again until acknowledged.
+    /// Reports finished tasks. Resent until acknowledged.
     Finished(Vec<TaskOutcome>),
-    /// Tasks given back: never started here.
+    /// Returns tasks that never started on this worker.
     Returned(Vec<TaskRef>),
     /// Metrics that running tasks printed.
     Progress(Vec<TaskMetric>),
     /// A sandbox changed.
     Sandbox {
-        /// Which.
+        /// Sandbox ID.
         id: SandboxId,
-        /// How it is now.
+        /// New status.
         status: SandboxStatus,
     },
-    /// Asks for more time for what may run once only. Since version 2 of the session.
+    /// Requests a lease extension for single-instance tasks. Since protocol version 2.
     Renew {
-        /// When this was sent, by the worker's own clock since boot, milliseconds; the answer brings it back.
+        /// Send time in milliseconds on the worker's boot clock. Echoed in the response.
         sent: u64,
     },
-    /// Opens the session, as [`ToControl::Hello`] does. Nothing else is said before it is answered with [`ToWorker::Unwanted`], but
-    /// for answers to [`ToWorker::Compare`]. Since version 3 of the session.
+    /// Opens the session, like [`ToControl::Hello`]. Until [`ToWorker::Unwanted`] arrives, the
+    /// worker only responds to [`ToWorker::Compare`]. Since protocol version 3.
     Resume(Box<Resume>),
-    /// Answers [`ToWorker::Compare`]. Since version 3 of the session.
+    /// Response to [`ToWorker::Compare`]. Since protocol version 3.
     Held(Box<Difference>),
-    /// Jobs and sandboxes whose output it keeps; answered with [`ToWorker::LogOwners`]. Since version 8 of the session.
+    /// Lists the jobs and sandboxes with logs on this worker. The response is
+    /// [`ToWorker::LogOwners`]. Since protocol version 8.
     LogsHeld(Vec<Id>),
-    /// Answered with [`ToWorker::Given`] of the same number. Since version 9 of the session.
+    /// A numbered request. The response is [`ToWorker::Given`] with the same number. Since protocol
+    /// version 9.
     Want(u64, crate::Want),
 }
 
-/// A job's spec with the contents of its files, as a worker needs it once.
+/// A job's spec and file contents, sent to each worker once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JobBundle {
-    /// Which.
+    /// Job ID.
     pub job: JobId,
-    /// Its spec.
+    /// Job spec.
     pub spec: Arc<JobSpec>,
     /// Contents by SHA-256.
     pub blobs: Vec<(String, Blob)>,
 }
 
-/// A task given to a worker.
+/// A task assigned to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTask {
     /// Index in the job.
     pub index: u32,
     /// Attempt, from 1.
     pub attempt: u32,
-    /// What only the leader knows, as JSON: `results.json` for an aggregate, and for a beam what a search that learns has chosen.
+    /// JSON input from the leader: `results.json` for an aggregate, or the point that an adaptive
+    /// search chose for a beam.
     pub input: Option<Blob>,
 }
 
 /// Why the control plane stops a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopWhy {
-    /// Its job was cancelled, or it is no longer wanted.
+    /// The job was cancelled or the task is no longer needed.
     Cancelled,
-    /// The sweep's rule gave it up; what it printed last is its result.
+    /// The early stopping rule applied. The task's last output is its result.
     EarlyStopped,
 }
 
-/// What the control plane tells a worker.
+/// A message from the control plane to a worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToWorker {
-    /// Answers [`ToControl::Hello`]: what the worker should hold. What it holds beyond that, it stops and drops.
+    /// Response to [`ToControl::Hello`], listing the desired work. The worker stops and discards
+    /// everything else.
     Desired {
         /// Tasks.
         tasks: Vec<TaskRef>,
         /// Sandboxes.
         sandboxes: Vec<SandboxId>,
     },
-    /// A job's spec; comes before its first tasks in a session.
+    /// A job's spec, sent before its first tasks in each session.
     Job(Box<JobBundle>),
-    /// Tasks, and how many of the job may run at once here from now on.
+    /// Assigns tasks and sets the job's concurrency on this worker.
     Assign {
-        /// Which job.
+        /// Job ID.
         job: JobId,
-        /// At most so many at once.
+        /// Number of concurrency slots.
         lanes: u32,
         /// The tasks; may be empty when only `lanes` changes.
         tasks: Vec<AssignedTask>,
     },
-    /// Ends tasks.
+    /// Stops tasks.
     Stop {
-        /// Which.
+        /// Tasks to stop.
         tasks: Vec<TaskRef>,
-        /// Why.
+        /// Reason for stopping.
         why: StopWhy,
     },
-    /// These outcomes are recorded (or will never be): forget them.
+    /// Lets the worker forget these outcomes, which were either recorded or permanently rejected.
     Ack(Vec<TaskRef>),
-    /// Give back the tasks of this job that have not started: answered with [`ToControl::Returned`].
+    /// Recalls the job's unstarted tasks. The response is [`ToControl::Returned`].
     Recall(JobId),
-    /// A job is over: its files may go.
+    /// The job has finished, so its files can be deleted.
     JobOver(JobId),
     /// Starts sandboxes.
     SandboxStart(Vec<(SandboxId, Arc<SandboxSpec>)>),
     /// Removes sandboxes and their files.
     SandboxStop(Vec<SandboxId>),
-    /// Answers [`ToControl::Renew`], once the leader knew that it led after it was asked: the lease runs from `sent` on. Since
-    /// version 2 of the session.
+    /// Response to [`ToControl::Renew`], sent after the leader has reconfirmed its leadership. The
+    /// lease counts from `sent`. Since protocol version 2.
     Renewed {
-        /// As asked.
+        /// Timestamp from the request.
         sent: u64,
     },
-    /// Asks what the worker holds where these sums are others than its own. Since version 3 of the session.
+    /// Requests the worker's items in each bucket whose sum differs. Since protocol version 3.
     Compare(Vec<Sum>),
-    /// Answers [`ToControl::Resume`]: what of all that it holds the worker stops and drops. Since version 3 of the session.
+    /// Response to [`ToControl::Resume`], listing the work to stop and discard. Since protocol
+    /// version 3.
     Unwanted {
         /// Tasks.
         tasks: Vec<TaskRef>,
         /// Sandboxes.
         sandboxes: Vec<SandboxId>,
     },
-    /// Ends sandboxes and keeps their files. Since version 7 of the session.
+    /// Stops sandboxes and keeps their files. Since protocol version 7.
     SandboxHalt(Vec<SandboxId>),
-    /// As a session begins: of the sandboxes that are not to run, only these keep their files. Since version 7 of the session.
+    /// Sent at the start of a session: only these stopped sandboxes keep their files. Since
+    /// protocol version 7.
     SandboxesKept(Vec<SandboxId>),
-    /// The namespace of each job or sandbox; without one it is forgotten, and its output goes. Since version 8 of the session.
+    /// The namespace of each job or sandbox. `None` means it no longer exists and its logs can be
+    /// deleted. Since protocol version 8.
     LogOwners(Vec<(Id, Option<Name>)>),
-    /// Answers [`ToControl::Want`]. Since version 9 of the session.
+    /// Response to [`ToControl::Want`]. Since protocol version 9.
     Given(u64, Result<crate::DataAnswer, String>),
 }
 
 /// The control plane's end of a session.
 #[derive(Debug)]
 pub struct ControlEnd {
-    /// To the worker.
+    /// Sends to the worker.
     pub to_worker: mpsc::Sender<ToWorker>,
-    /// From the worker; `None` when it is gone.
+    /// Receives from the worker; yields `None` after a disconnect.
     pub from_worker: mpsc::Receiver<ToControl>,
 }
 
 /// The worker's end of a session.
 #[derive(Debug)]
 pub struct WorkerEnd {
-    /// To the control plane.
+    /// Sends to the control plane.
     pub to_control: mpsc::Sender<ToControl>,
-    /// From the control plane; `None` when it is gone.
+    /// Receives from the control plane; yields `None` after a disconnect.
     pub from_control: mpsc::Receiver<ToWorker>,
-    /// Whether the control plane knows [`ToControl::Resume`]; true unless who carries the session says otherwise.
+    /// Whether the control plane supports [`ToControl::Resume`]. True unless the transport
+    /// overrides it.
     pub resumes: bool,
 }
 
-/// The two ends of a session within one process.
+/// Creates both ends of an in-process session.
 pub fn pair() -> (ControlEnd, WorkerEnd) {
     let (to_worker, from_control) = mpsc::channel(QUEUE);
     let (to_control, from_worker) = mpsc::channel(QUEUE);

@@ -1,6 +1,5 @@
-//! What the gateway asks of the node that runs a thing: execs, output, files, snapshots.
-//!
-//! Offsets and chunks rather than endless streams, so that a broken connection is resumed where it stood.
+//! RPCs from the gateway to a node for execs, output, files and snapshots. Reads use offsets and
+//! chunks so that they can resume after a broken connection.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,42 +11,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall};
 
-/// A boxed future, so that the trait can be an object.
+/// A boxed future, which keeps the trait object safe.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A program to run in a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecRequest {
-    /// Its id, chosen by the client: 1 to 26 of `[a-z0-9-]`. Starting it again is answered with what is there.
+    /// Client-chosen ID, 1 to 26 characters from `[a-z0-9-]`. Reusing an ID returns the existing
+    /// exec.
     pub id: String,
     /// Program and arguments.
     pub argv: Vec<String>,
-    /// Environment on top of the sandbox's.
+    /// Environment variables that add to or override the sandbox's.
     pub env: Vec<(String, String)>,
-    /// Working directory; `/work` unless said.
+    /// Working directory; `/work` by default.
     pub cwd: Option<String>,
     /// Whether standard input stays open for [`NodeService::exec_input`].
     pub stdin: bool,
-    /// Rows and columns, if it wants a terminal.
+    /// Rows and columns of the terminal to allocate, if any.
     pub tty: Option<(u16, u16)>,
-    /// Wall time in milliseconds.
+    /// Wall-clock limit in milliseconds.
     pub timeout_ms: Option<u64>,
 }
 
-/// What is known of an exec.
+/// Status of an exec.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecInfo {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// What runs.
+    /// Program and arguments.
     pub argv: Vec<String>,
-    /// Since when; `None` while it is being started.
+    /// Start time; `None` while starting.
     pub started: Option<TimeMs>,
-    /// The report, when it is over.
+    /// Exit report, once finished.
     pub report: Option<RunReport>,
 }
 
-/// Which output stream.
+/// An output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stream {
@@ -57,7 +57,7 @@ pub enum Stream {
     Stderr,
 }
 
-/// Whose output.
+/// The source of a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogOf {
     /// An attempt of a task.
@@ -66,18 +66,18 @@ pub enum LogOf {
     Exec(SandboxId, String),
 }
 
-/// A piece of output.
+/// A chunk of output.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Chunk {
-    /// Offset of the first byte of `data`; greater than asked for when older output has been dropped.
+    /// Offset of the first byte of `data`. Greater than requested if older output was dropped.
     pub offset: u64,
     /// The bytes.
     pub data: Blob,
-    /// Whether nothing will follow.
+    /// Whether this is the end of the stream.
     pub end: bool,
 }
 
-/// Kinds of files.
+/// File type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FileKind {
@@ -94,56 +94,58 @@ pub enum FileKind {
 /// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileEntry {
-    /// Its name (bytes that are not UTF-8 are replaced).
+    /// File name, with invalid UTF-8 replaced.
     pub name: String,
-    /// Kind.
+    /// File type.
     pub kind: FileKind,
     /// Size in bytes.
     pub size: u64,
     /// Permission bits.
     pub mode: u32,
-    /// Last change of its content, Unix milliseconds.
+    /// Modification time in Unix milliseconds.
     pub modified: TimeMs,
-    /// Where a symbolic link points.
+    /// Target of a symbolic link.
     pub target: Option<String>,
 }
 
-/// A saved file system of a sandbox.
+/// A snapshot of a sandbox's file system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotInfo {
-    /// Its id, to start sandboxes from.
+    /// Snapshot ID, used to create sandboxes from it.
     pub id: String,
-    /// The sandbox it was made of.
+    /// ID of the source sandbox.
     pub sandbox: SandboxId,
     /// Size of the archive in bytes.
     pub bytes: u64,
     /// Number of entries.
     pub files: u64,
-    /// When.
+    /// Creation time.
     pub created: TimeMs,
 }
 
-/// Why a node said no.
+/// An error from a node RPC.
 pub type NodeError = Rejection;
 
-/// A node, as the gateway reaches it. Every error is a [`Rejection`] with a reason: `not_found`, `invalid`, `wrong_state`, `unsupported`, `internal`.
+/// The RPC interface of a node. Errors are [`Rejection`]s with the reason `not_found`, `invalid`,
+/// `wrong_state`, `unsupported` or `internal`.
 pub trait NodeService: Send + Sync + 'static {
-    /// Starts an exec (or finds the one with this id) and answers as soon as it runs or has failed to.
+    /// Starts an exec, or finds the one with this ID. Returns once it is running or has failed to
+    /// start.
     fn exec(
         &self,
         sandbox: SandboxId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
-    /// What is known of an exec; with `wait`, answers when it is over or the time has passed.
+    /// Returns an exec's status. With `wait`, blocks until the exec finishes or the time passes.
     fn exec_info(
         &self,
         sandbox: SandboxId,
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
-    /// All execs of a sandbox, oldest first.
+    /// Lists a sandbox's execs, oldest first.
     fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>>;
-    /// Feeds standard input; `eof` closes it.
+    /// Writes to standard input; `eof` closes it.
     fn exec_input(
         &self,
         sandbox: SandboxId,
@@ -166,8 +168,9 @@ pub trait NodeService: Send + Sync + 'static {
         rows: u16,
         columns: u16,
     ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Output from `offset`, at most `max` bytes. With `wait`, an empty answer is held back until there is output, the end, or the time has passed.
-    /// Who asks for no bytes and does not wait says that it follows no longer.
+    /// Reads up to `max` bytes of output from `offset`. With `wait`, blocks until there is output,
+    /// the stream ends or the time passes. Reading zero bytes without `wait` unregisters a
+    /// follower.
     fn output(
         &self,
         of: LogOf,
@@ -176,7 +179,7 @@ pub trait NodeService: Send + Sync + 'static {
         max: usize,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>>;
-    /// A part of a file.
+    /// Reads part of a file.
     fn file_read(
         &self,
         sandbox: SandboxId,
@@ -184,7 +187,7 @@ pub trait NodeService: Send + Sync + 'static {
         offset: u64,
         max: usize,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>>;
-    /// Replaces a file whole.
+    /// Creates or replaces a file.
     fn file_write(
         &self,
         sandbox: SandboxId,
@@ -192,31 +195,31 @@ pub trait NodeService: Send + Sync + 'static {
         data: Blob,
         mode: u32,
     ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Entries of a directory, by name; or the one entry of a file.
+    /// Lists a directory sorted by name, or returns a file's own entry.
     fn file_list(
         &self,
         sandbox: SandboxId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>>;
-    /// What a path is.
+    /// Returns the metadata of a path.
     fn file_stat(
         &self,
         sandbox: SandboxId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>>;
-    /// Makes a directory and its parents.
+    /// Creates a directory and its parents.
     fn file_mkdir(&self, sandbox: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Removes a file, or a directory with all in it.
+    /// Removes a file or a directory tree.
     fn file_remove(&self, sandbox: SandboxId, path: String)
     -> BoxFuture<'_, Result<(), NodeError>>;
     /// Saves the file system of a sandbox.
     fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>>;
-    /// Saved file systems made of a sandbox, or all.
+    /// Lists the snapshots of one sandbox, or all snapshots.
     fn snapshots(
         &self,
         sandbox: Option<SandboxId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>>;
-    /// Loads an image archive or layout directory of the node's host under a name; answers its name.
+    /// Loads an image from an archive or layout directory on the node and returns its name.
     fn image_load(
         &self,
         path: String,
@@ -239,37 +242,37 @@ pub trait NodeService: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
-    /// Whether a sandbox is stopped here; `not_found` when its files are not here.
+    /// Whether a sandbox is stopped. Fails with `not_found` if its files are not on this node.
     fn is_stopped(&self, _sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
-    /// Contents, outputs, images, volumes and keys.
+    /// Handles a call for content, outputs, images, volumes or keys.
     fn data(&self, _call: crate::DataCall) -> BoxFuture<'_, Result<crate::DataAnswer, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
-    /// Whether its worker stages what work needs; one of an earlier version does not.
+    /// Whether the worker can stage a job's inputs. Older workers cannot.
     fn stages(&self) -> bool {
         true
     }
-    /// Whether its worker speaks of leases; one of an earlier version does not.
+    /// Whether the worker supports task leases. Older workers do not.
     fn keeps_leases(&self) -> bool {
         true
     }
-    /// The last measured time there and back; `None` for a node of this process, and until it was measured.
+    /// Latest round-trip time; `None` until measured and for an in-process node.
     fn round_trip(&self) -> Option<Duration> {
         None
     }
 }
 
-/// A [`NodeError`] for something that is not there.
+/// Builds a [`NodeError`] for a missing resource.
 pub fn not_found(what: impl Into<String>) -> NodeError {
     Rejection::new(Reason::NotFound, what)
 }
 
-/// A [`NodeError`] for a call that came after the node's version.
+/// Builds a [`NodeError`] for a call that the node's version does not support.
 pub fn too_old() -> NodeError {
     Rejection::new(
         Reason::Unsupported,
-        "the node runs an earlier version of prismd, which cannot do that; upgrade it",
+        "the node runs an earlier version of prismd that does not support this operation; upgrade the node",
     )
 }

@@ -1,9 +1,9 @@
-//! What a node is, and what it measures of itself.
+//! Static facts and live measurements that a node reports.
 
 use prism_types::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// What a node is; told once per session.
+/// A node's hardware and software, reported once per session.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeFacts {
     /// Operating system and its version, such as `Debian GNU/Linux 12`.
@@ -12,30 +12,30 @@ pub struct NodeFacts {
     pub kernel: String,
     /// Machine architecture, such as `x86_64`.
     pub arch: String,
-    /// Logical processors.
+    /// Number of logical CPUs.
     pub cpus: u32,
     /// Physical memory.
     pub memory: Bytes,
     /// Size of the file system that holds the data directory.
     pub disk: Bytes,
-    /// Prism's version on the node.
+    /// Prism version.
     pub version: String,
     /// Host name.
     pub hostname: String,
-    /// Whether sandboxes work, whether as root, and what is missing: one line each.
+    /// Sandbox support, privilege level and missing features, one per line.
     pub sandbox: Vec<String>,
     /// Whether isolated sandboxes can run here.
     pub isolation: bool,
     /// Images loaded here, besides `host`.
     pub images: Vec<String>,
-    /// Whether plain, unisolated tasks are allowed here.
+    /// Whether the node allows unsandboxed tasks.
     pub allow_plain: bool,
 }
 
-/// What a node measures; real readings, `None` where the host does not tell.
+/// A node's measurements. Unavailable values are `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Readings {
-    /// Busy share of all processors since the last reading, 0 to 1.
+    /// Utilisation across all CPUs since the last reading, from 0 to 1.
     pub cpu: Option<f64>,
     /// Load averages over 1, 5 and 15 minutes.
     pub load: Option<[f64; 3]>,
@@ -45,14 +45,14 @@ pub struct Readings {
     pub memory_total: Option<u64>,
     /// Bytes used on the file system of the data directory.
     pub disk_used: Option<u64>,
-    /// Its size.
+    /// Size of that file system in bytes.
     pub disk_total: Option<u64>,
-    /// Tasks that run now.
+    /// Number of running tasks.
     pub running: u32,
-    /// Tasks that wait in the node's own queue.
+    /// Number of tasks in the node's local queue.
     pub waiting: u32,
-    /// Sandboxes that live now.
+    /// Number of active sandboxes.
     pub sandboxes: u32,
-    /// Whether the pressure guard refuses new work (memory or disk above the threshold).
+    /// Whether the node refuses new work because of memory or disk pressure.
     pub pressure: bool,
 }

@@ -1,4 +1,4 @@
-//! Two ends that compare what they see: whatever it is, in the end both know exactly what differs, and it took one question.
+//! Checks that reconciliation finds the exact difference between any two states in one round trip.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn task(index: u32, attempt: u32) -> TaskRef {
     }
 }
 
-/// What a worker holds that has these items.
+/// Builds worker state from items.
 fn holdings(items: &BTreeSet<Item>) -> Holdings {
     let mut held = Holdings::default();
     for item in items {
@@ -41,7 +41,7 @@ fn holdings(items: &BTreeSet<Item>) -> Holdings {
     held
 }
 
-/// What crossed.
+/// The data transferred in an exchange.
 #[derive(Debug, Default)]
 struct Crossed {
     rounds: u32,
@@ -49,7 +49,7 @@ struct Crossed {
     named: usize,
 }
 
-/// The whole exchange; answers what the leader then knows of the worker.
+/// Runs a full exchange and returns the leader's resulting view of the worker.
 fn exchange(
     nonce: [u8; 16],
     worker: &BTreeSet<Item>,
@@ -115,7 +115,7 @@ proptest! {
         prop_assert_eq!(kept, wanted);
     }
 
-    /// Whatever an answer is, it is refused or it is the truth; and nothing is kept that was not sent.
+    /// Any response is either rejected or correct, and never adds items that were not sent.
     #[test]
     fn an_answer_that_is_not_the_truth_is_refused(
         worker in prop::collection::btree_set(item(), 1..200),
@@ -160,7 +160,7 @@ fn running(range: std::ops::Range<u32>) -> BTreeSet<Item> {
         .collect()
 }
 
-/// The point of it: what crosses grows with what differs.
+/// Traffic grows with the number of differences.
 #[test]
 fn what_crosses_grows_with_the_differences() {
     let all = running(0..10_000);
@@ -184,7 +184,7 @@ fn what_crosses_grows_with_the_differences() {
     assert_eq!((crossed.sums, crossed.named), (1, 10_000));
 }
 
-/// A difference in any part of an item is one, and under another nonce all is different.
+/// The hash depends on every field of an item and on the nonce.
 #[test]
 fn every_part_of_an_item_counts() {
     let t = task(5, 1);

@@ -1,4 +1,4 @@
-//! Files that are not there.
+//! A file access stub for tests.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use prism_types::{Endpoint, RunId};
 
 use crate::none;
 
-/// Files of a node without files.
+/// File access for a node that has no files.
 #[derive(Debug)]
 pub struct NoFiles;
 

@@ -1,6 +1,6 @@
-//! Runtimes that start no process, for benches and for tests of what stands on a runtime.
+//! Fake runtimes that start no processes, for tests and benchmarks.
 
-/// What neither runtime has: programs in sandboxes, input, signals, terminals, figures, roots.
+/// Stubs for the methods that need real processes: exec, input, signal, resize, usage and root.
 macro_rules! without_processes {
     () => {
         fn exec(&self, _: prism_runtime::Exec) -> Result<(), RuntimeError> {

@@ -1,4 +1,4 @@
-//! A runtime that starts nothing: every task has started and ended well the moment it is launched. What is left is Prism's own cost.
+//! A runtime in which every task succeeds immediately, for measuring Prism's own overhead.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -9,13 +9,14 @@ use prism_runtime::{
 };
 use prism_types::{ExitStatus, Millis, RunId, RunReport, StopCause, TimeMs};
 
-/// The runtime.
+/// A runtime that starts no processes.
 pub struct Noop {
     batches: Mutex<Option<SyncSender<Vec<Launch>>>>,
 }
 
 impl Noop {
-    /// One that tells `sink` on a thread of its own. `lanes`: most tasks that run at once, so that no launch ever waits.
+    /// Creates a runtime that reports to `sink` from its own thread. `lanes` must cover the maximum
+    /// number of concurrent tasks so that launches never block.
     pub fn new(sink: EventSink, lanes: u32) -> Self {
         let (batches, launched) = sync_channel::<Vec<Launch>>(lanes as usize);
         std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! A runtime that does what a test says.
+//! A runtime controlled by a test.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,34 +8,34 @@ use prism_runtime::{
 };
 use prism_types::{Millis, RunId};
 
-/// What was asked of the runtime, and how it tells.
+/// Records runtime calls and lets a test inject events.
 #[derive(Default)]
 pub struct Script {
-    /// Asked to be launched, in order.
+    /// Launch requests, in order.
     pub launched: Mutex<Vec<RunId>>,
-    /// Asked to be stopped, in order.
+    /// Stop requests, in order.
     pub stopped: Mutex<Vec<RunId>>,
-    /// Leases of what was asked to be launched.
+    /// Lease of each launch request.
     pub leases: Mutex<Vec<Option<BootMs>>>,
     /// Leases that were renewed, in order.
     pub renewed: Mutex<Vec<(RunId, BootMs)>>,
-    /// Asked to be forgotten, in order.
+    /// Forget requests, in order.
     pub forgotten: Mutex<Vec<RunId>>,
-    /// What it says it found when it is asked.
+    /// Runs that `observe` returns.
     pub observed: Mutex<Vec<Observed>>,
-    /// So many times it does not answer that.
+    /// Number of upcoming `observe` calls that fail.
     pub unanswered: AtomicU32,
     sink: Mutex<Option<EventSink>>,
 }
 
 impl Script {
-    /// The runtime of this script.
+    /// Creates a runtime driven by this script.
     pub fn runtime(self: &Arc<Self>, sink: EventSink) -> Arc<dyn Runtime> {
         *self.sink.lock().expect("no holder of this lock panics") = Some(sink);
         Arc::new(Scripted(self.clone()))
     }
 
-    /// Tells events, as the runtime's own thread would.
+    /// Emits events as a runtime's thread would.
     pub fn tell(&self, events: Vec<RunEvent>) {
         let sink = self.sink.lock().expect("no holder of this lock panics");
         std::thread::scope(|scope| {

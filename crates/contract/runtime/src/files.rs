@@ -1,6 +1,5 @@
-//! The files side of a runtime: what is inside a live sandbox, its snapshots, and the images that things start from.
-//!
-//! Blocking calls; the worker makes them on threads that may wait.
+//! Access to sandbox files, snapshots and images. All calls block, so the worker makes them on
+//! blocking threads.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -10,24 +9,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::RuntimeError;
 
-/// What a path inside a sandbox is.
+/// Metadata of a path inside a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its name; bytes that are not UTF-8 are replaced.
+    /// File name, with invalid UTF-8 replaced.
     pub name: String,
-    /// What it is.
+    /// File type.
     pub kind: EntryKind,
     /// Size in bytes.
     pub size: u64,
     /// Permission bits.
     pub mode: u32,
-    /// Last change of its content.
+    /// Modification time.
     pub modified: TimeMs,
-    /// Where a symbolic link points.
+    /// Target of a symbolic link.
     pub target: Option<String>,
 }
 
-/// Kinds of entries.
+/// File type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryKind {
     /// A regular file.
@@ -40,37 +39,38 @@ pub enum EntryKind {
     Other,
 }
 
-/// Size of a saved file system.
+/// Size of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
     /// Size of the archive in bytes.
     pub bytes: u64,
-    /// Number of entries in it.
+    /// Number of archive entries.
     pub entries: u64,
 }
 
-/// Before its digest, the name that a pulled image is loaded under. [`HostFiles::image`] finds it as any `NAME@sha256:DIGEST`, and
-/// [`HostFiles::images`] leaves it out.
+/// Name prefix of pulled images, followed by the digest. [`HostFiles::image`] finds them by any
+/// `NAME@sha256:DIGEST`, and [`HostFiles::images`] omits them.
 pub const PULLED: &str = "prism-pulled/";
 
-/// An image that is ready to start from.
+/// An unpacked image, ready for use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageInfo {
-    /// Its name.
+    /// Image name.
     pub name: String,
-    /// Digest of its manifest.
+    /// Manifest digest.
     pub digest: String,
     /// Unpacked layers, topmost first.
     pub layers: Vec<PathBuf>,
-    /// Environment it sets.
+    /// Environment variables that the image sets.
     pub env: Vec<(String, String)>,
 }
 
-/// This side of a channel.
+/// The host side of a channel.
 pub struct Opened {
-    /// A stream socket that does not block.
+    /// A non-blocking stream socket.
     pub socket: OwnedFd,
-    /// Waits until the far end is done, and says whether all went well. Dropping it ends the far end, which may block too.
+    /// Waits for the sandbox side and returns its result. Dropping this stops the sandbox side and
+    /// may also block.
     pub outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
 }
 
@@ -80,18 +80,19 @@ impl std::fmt::Debug for Opened {
     }
 }
 
-/// Files of live sandboxes, snapshots and images. Every path from outside is opened beneath its root and never followed out of it.
+/// File operations on running sandboxes, snapshots and images. Untrusted paths are resolved under
+/// their root and cannot escape it.
 pub trait HostFiles: Send + Sync + 'static {
-    /// Opens a channel into a running sandbox, which has this scratch directory and may fill it with so many bytes.
+    /// Opens a channel into a running sandbox. `disk` is its scratch directory and size limit.
     ///
     /// # Errors
-    /// `NotFound` for a path or port where nothing is; `Invalid` with what else is wrong.
+    /// `NotFound` for a missing path or closed port; otherwise `Invalid`.
     fn open(&self, id: &RunId, to: Endpoint, disk: (PathBuf, u64)) -> Result<Opened, RuntimeError>;
 
-    /// At most `max` bytes of a regular file from `offset`, and whether that was the end.
+    /// Reads up to `max` bytes from `offset` and reports whether the file ends there.
     ///
     /// # Errors
-    /// `NotFound`; `Invalid` when it is no regular file.
+    /// `NotFound`, or `Invalid` if the path is not a regular file.
     fn read(
         &self,
         id: &RunId,
@@ -100,112 +101,114 @@ pub trait HostFiles: Send + Sync + 'static {
         max: usize,
     ) -> Result<(Vec<u8>, bool), RuntimeError>;
 
-    /// Counts `bytes` that are about to be written against a sandbox's `disk`: its scratch directory and the limit of that.
+    /// Reserves `bytes` before a write. `disk` is the sandbox's scratch directory and size limit.
     ///
     /// # Errors
-    /// `Invalid` when there is no room for them.
+    /// `Invalid` if the limit would be exceeded.
     fn take_room(&self, disk: (PathBuf, u64), bytes: u64) -> Result<(), RuntimeError>;
 
-    /// Replaces a regular file whole, making its parents; it belongs to the sandbox's root user.
+    /// Creates or replaces a file owned by the sandbox's root user, creating parent directories.
     ///
     /// # Errors
-    /// `NotFound` for the sandbox; `Invalid` when the path is something else already, or the disk is full.
+    /// `NotFound` for an unknown sandbox; `Invalid` if the path is not a regular file or the disk
+    /// is full.
     fn write(&self, id: &RunId, path: &str, data: &[u8], mode: u32) -> Result<(), RuntimeError>;
 
-    /// Entries of a directory by name, at most 100,000; more are an error.
+    /// Lists a directory sorted by name. More than 100,000 entries is an error.
     ///
     /// # Errors
-    /// `NotFound`; `Invalid` when it is no directory.
+    /// `NotFound`, or `Invalid` if the path is not a directory.
     fn list(&self, id: &RunId, path: &str) -> Result<Vec<Entry>, RuntimeError>;
 
-    /// What a path is, without following a symbolic link at its end.
+    /// Returns a path's metadata without following a final symbolic link.
     ///
     /// # Errors
     /// `NotFound`.
     fn stat(&self, id: &RunId, path: &str) -> Result<Entry, RuntimeError>;
 
-    /// Makes a directory and its parents; not an error when it is there.
+    /// Creates a directory and its parents if they are missing.
     ///
     /// # Errors
-    /// `Invalid` when something else is there.
+    /// `Invalid` if the path exists and is not a directory.
     fn mkdir(&self, id: &RunId, path: &str) -> Result<(), RuntimeError>;
 
-    /// Removes a file, or a directory with everything in it.
+    /// Removes a file or a directory tree.
     ///
     /// # Errors
     /// `NotFound`.
     fn remove(&self, id: &RunId, path: &str) -> Result<(), RuntimeError>;
 
-    /// Saves what a sandbox has written (the scratch directory it was launched with) as an archive.
+    /// Archives a sandbox's scratch directory.
     ///
     /// # Errors
-    /// `Unavailable` when the disk fails; nothing is left behind.
+    /// `Unavailable` on a disk error. No partial archive remains.
     fn snapshot(&self, scratch: &Path, archive: &Path) -> Result<Saved, RuntimeError>;
 
-    /// Fills a new scratch directory from an archive, before the sandbox is launched with it.
+    /// Extracts an archive into a new scratch directory before launch.
     ///
     /// # Errors
-    /// `Invalid` for a damaged or hostile archive; nothing is left behind.
+    /// `Invalid` for a corrupt or malicious archive. No partial files remain.
     fn restore(&self, archive: &Path, scratch: &Path) -> Result<(), RuntimeError>;
 
-    /// Empties the scratch directory of an ended sandbox and moves it to `to`, where it is as good as a new one for the next;
-    /// false when it cannot be, and must be removed.
+    /// Empties a finished sandbox's scratch directory and moves it to `to` for reuse. If this
+    /// returns false, the caller must remove the directory.
     fn recycle(&self, scratch: &Path, to: &Path) -> bool {
         let (_, _) = (scratch, to);
         false
     }
 
-    /// Makes a scratch directory at `to` ahead of time, as the engine would at a launch; false when it cannot be.
+    /// Prepares a scratch directory at `to` ahead of a launch. Returns false on failure.
     fn fresh(&self, to: &Path) -> bool {
         let _ = to;
         false
     }
 
-    /// Removes a scratch directory with all that sandboxes have left in it; one that is not there is none.
+    /// Removes a scratch directory and its contents, if it exists.
     ///
     /// # Errors
-    /// `Unavailable` when something is left.
+    /// `Unavailable` if any files remain.
     fn discard(&self, scratch: &Path) -> Result<(), RuntimeError>;
 
-    /// Loads an image from an OCI archive or layout directory; answers its name.
+    /// Loads an image from an OCI archive or layout directory and returns its name.
     ///
     /// # Errors
-    /// `Invalid` for a damaged or hostile image; nothing is left behind.
+    /// `Invalid` for a corrupt or malicious image. No partial files remain.
     fn image_load(&self, path: &Path, name: Option<&str>) -> Result<String, RuntimeError>;
 
-    /// Removes an image, and the layers that no other has.
+    /// Removes an image and its unshared layers.
     ///
     /// # Errors
-    /// `Invalid` when there is none.
+    /// `Invalid` if the image does not exist.
     fn image_remove(&self, name: &str) -> Result<(), RuntimeError> {
         Err(RuntimeError::Invalid(format!("there is no image {name}")))
     }
 
-    /// Lets this process read all in the scratch directory of a run that is over, whoever wrote it with whatever mode.
+    /// Makes a finished run's scratch directory readable by this process, regardless of owners and
+    /// modes.
     ///
     /// # Errors
-    /// `Unavailable` when the disk fails.
+    /// `Unavailable` on a disk error.
     fn reclaim(&self, _scratch: &Path) -> Result<(), RuntimeError> {
         Ok(())
     }
 
-    /// How many bytes a directory takes that runs write to.
+    /// Returns the disk usage, in bytes, of a directory that runs write to.
     ///
     /// # Errors
-    /// `Unavailable` when the disk fails.
+    /// `Unavailable` on a disk error.
     fn taken(&self, _dir: &Path) -> Result<u64, RuntimeError> {
         Ok(0)
     }
 
-    /// Names of the images that are loaded.
+    /// Lists the names of loaded images.
     ///
     /// # Errors
-    /// `Unavailable` when the store cannot be read.
+    /// `Unavailable` if the image store is unreadable.
     fn images(&self) -> Result<Vec<String>, RuntimeError>;
 
-    /// A loaded image by name.
+    /// Looks up a loaded image by name.
     ///
     /// # Errors
-    /// `NotFound`, with the names there are.
+    /// `NotFound`, listing the available names.
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError>;
 }

@@ -1,6 +1,5 @@
-//! The contract between a worker and whatever runs things on its host: launch, exec, signal, stop, observe, forget.
-//!
-//! Data and one trait; nothing runs here. Every engine passes the same conformance suite.
+//! The interface through which a worker starts, monitors and stops runs: tasks, sandboxes and
+//! execs.
 
 #![forbid(unsafe_code)]
 
@@ -19,69 +18,72 @@ use std::sync::Arc;
 use prism_types::{Bytes, Env, MilliCpu, Millis, RunId, RunReport, TimeMs};
 use serde::{Deserialize, Serialize};
 
-/// What the root file system of a run is made of.
+/// Source of a run's root file system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Image {
-    /// The machine's own `/usr`, read-only, under a small root of its own.
+    /// A minimal root with the host's `/usr` mounted read-only.
     Host,
     /// Unpacked image layers on this host, topmost first.
     Layers(Vec<PathBuf>),
 }
 
-/// Where the run's own writes go.
+/// Storage for the files that a run writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scratch {
-    /// In memory, gone with the run; counts against its memory. `bytes` bounds it.
+    /// In memory. Counts against the run's memory limit and is discarded on exit.
     Memory {
         /// Upper bound in bytes.
         bytes: Bytes,
     },
-    /// In a directory on disk that outlives the run until its owner removes it (the upper layer for snapshots).
+    /// A directory that persists until its owner removes it. Snapshots archive this overlay upper
+    /// layer.
     Disk {
-        /// The directory; made if missing, reused if it holds an upper layer already.
+        /// The directory. Created if missing; an existing upper layer is reused.
         dir: PathBuf,
-        /// Upper bound in bytes, and one file for each 4 KiB of it; looked at about once a second, and the run ends with cause
-        /// `disk_exceeded`; a sandbox is refused writes instead. 0 for none.
+        /// Size limit, or 0 for none. It also allows one file per 4 KiB and is checked about once a
+        /// second. A task over the limit fails with `disk_exceeded`; a sandbox's writes fail
+        /// instead.
         bytes: Bytes,
     },
 }
 
-/// How strictly a run is kept apart.
+/// Isolation level of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Isolation {
-    /// Everything that the host offers: namespaces, own root, seccomp, landlock, limits.
+    /// All isolation that the host supports: namespaces, a private root, seccomp, Landlock and
+    /// limits.
     Sandboxed,
-    /// A plain child process of the host (own process group, no root of its own). Only for nodes that allow it.
+    /// An unsandboxed child in its own process group. The node must allow this.
     Plain,
 }
 
-/// Hard limits; 0 means "no limit of its own" unless said otherwise.
+/// Hard limits. 0 means unlimited unless a field documents otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// Processor time as a quota.
+    /// CPU quota.
     pub cpu: MilliCpu,
-    /// Memory, no swap.
+    /// Memory limit, without swap.
     pub memory: Bytes,
-    /// Processes and threads.
+    /// Maximum number of processes and threads.
     pub pids: u32,
     /// Open files per process.
     pub nofile: u32,
     /// Block I/O bandwidth in bytes per second, each way.
     pub io_bytes_per_s: u64,
-    /// Wall time; the run is killed with cause `timeout` when it passes.
+    /// Wall-clock limit, after which the run is killed with cause `timeout`.
     pub timeout: Option<Millis>,
-    /// Bytes kept of each output stream; older output is dropped in whole segments.
+    /// Bytes retained per output stream. Older output is dropped in whole segments.
     pub log_bytes: u64,
 }
 
 /// A file that is put into the run's working directory before it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InlineFile {
-    /// Relative path beneath the working directory.
+    /// Path relative to the working directory.
     pub path: String,
     /// Content.
     pub content: Arc<[u8]>,
-    /// Permission bits (only `0o777` of them count).
+    /// Permission bits, masked with `0o777`.
     pub mode: u32,
 }
 
@@ -90,23 +92,23 @@ pub struct InlineFile {
 pub struct Program {
     /// Program and arguments; the program is looked up in the sandbox's PATH if it has no slash. Never empty.
     pub argv: Vec<String>,
-    /// The whole environment (nothing is inherited); names without `=` and NUL.
+    /// The complete environment; nothing is inherited. Names must not contain `=` or NUL.
     pub env: Env,
-    /// Working directory inside, absolute; made if missing.
+    /// Absolute working directory inside the sandbox, created if missing.
     pub cwd: String,
     /// Whether standard input is a pipe fed by [`Runtime::input`] (else `/dev/null`).
     pub stdin: bool,
-    /// Rows and columns of a terminal of its own, if it wants one (stdout and stderr are then one stream, stdout).
+    /// Rows and columns of the terminal to allocate, if any. A terminal merges stderr into stdout.
     pub tty: Option<(u16, u16)>,
 }
 
-/// A moment by the machine's own clock since it was started, which nobody sets and which goes on while it sleeps (`CLOCK_BOOTTIME`),
-/// in milliseconds.
+/// A `CLOCK_BOOTTIME` timestamp in milliseconds. This clock is monotonic and includes time in
+/// suspend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BootMs(pub u64);
 
 impl BootMs {
-    /// The moment that the clock tells as so many seconds and nanoseconds beyond them.
+    /// Converts a clock reading in seconds and nanoseconds.
     pub fn of(seconds: i64, nanos: i64) -> Self {
         let seconds = u64::try_from(seconds).unwrap_or_default();
         let millis = u64::try_from(nanos / 1_000_000).unwrap_or_default();
@@ -114,51 +116,53 @@ impl BootMs {
     }
 }
 
-/// A thing to start: a task (with a program), or a sandbox (without: it lives until stopped, and programs are exec'd in it).
+/// A request to start a task or a sandbox. A sandbox has no main program and runs until stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Launch {
-    /// Its name for ever.
+    /// Permanent ID of the run.
     pub id: RunId,
-    /// How strictly it is kept apart.
+    /// Isolation level of a run.
     pub isolation: Isolation,
     /// Root file system.
     pub image: Image,
-    /// Read-only directories laid over the image, topmost first (files sent along live in `<layer>/work`). A plain run gets copies of
-    /// them, if it has a directory of its own. [`Volume`]s are among them too.
+    /// Read-only overlay directories, topmost first, with uploaded files in `<layer>/work`. An
+    /// unsandboxed run with its own directory gets copies. [`Volume`]s are also encoded in this
+    /// list.
     pub layers: Vec<PathBuf>,
-    /// Where its writes go. A plain run writes where it can; with [`Scratch::Disk`] it has a directory of its own there, which is its
-    /// `/work`.
+    /// Storage for written files. For an unsandboxed run, [`Scratch::Disk`] provides the working
+    /// directory but does not confine writes.
     pub scratch: Scratch,
-    /// Its first process, or `None` for a sandbox.
+    /// The main program, or `None` for a sandbox.
     pub program: Option<Program>,
-    /// Files for its working directory (`program.cwd`, or `/work`).
+    /// Files to create in the working directory (`program.cwd`, or `/work`).
     pub files: Vec<InlineFile>,
-    /// Limits of everything in it together.
+    /// Limits for all the run's processes together.
     pub limits: Limits,
-    /// Host name inside.
+    /// Host name inside the sandbox.
     pub hostname: String,
-    /// Directory for its output segments (`stdout.<offset>`, `stderr.<offset>`, offset in 20 digits); made at the first byte. What
-    /// [`readers_file`] there says that somebody still wants is not dropped.
+    /// Directory for log segments, created on first output. Segments are named `stdout.<offset>`
+    /// and `stderr.<offset>`, with 20-digit offsets. Output that a reader in [`readers_file`] still
+    /// needs is retained.
     pub logs: PathBuf,
-    /// Of a task: at most so many tasks of its job run at once, and more wait in the order in which they came, so that the next
-    /// one begins without a round trip. 0: it begins at once. The number given last holds for the job. Those that wait long
-    /// come back: [`RunEvent::Returned`].
+    /// Concurrency slots for the task's job; the latest value applies to the whole job, and 0
+    /// starts the task immediately. Extra tasks queue in order so that the next starts without a
+    /// round trip. Tasks that wait too long produce [`RunEvent::Returned`].
     pub lanes: u32,
-    /// It is not to live beyond this moment, unless [`Runtime::renew`] moves it: the runtime kills it then with cause
-    /// `lease_expired`, whether or not whoever asked for it still lives. `None`: no such moment.
+    /// Optional deadline, extended by [`Runtime::renew`]. When it passes, the runtime kills the run
+    /// with cause `lease_expired`, even if the daemon has died.
     pub lease: Option<BootMs>,
 }
 
 /// A program to run inside a running sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exec {
-    /// Its name for ever.
+    /// Permanent ID of the run.
     pub id: RunId,
-    /// The sandbox.
+    /// Sandbox ID.
     pub inside: RunId,
     /// What to run.
     pub program: Program,
-    /// Wall time; killed with cause `timeout` when it passes.
+    /// Wall-clock limit, after which the run is killed with cause `timeout`.
     pub timeout: Option<Millis>,
     /// As in [`Launch::logs`].
     pub logs: PathBuf,
@@ -166,94 +170,99 @@ pub struct Exec {
     pub log_bytes: u64,
 }
 
-/// What a runtime tells, in order. When it is opened again it first tells anew of every run it knows: `Started` for those that
-/// run, `Exited` for those that are over and not forgotten ([`Runtime::forget`]); so either may come more than once.
+/// An event from a runtime, delivered in order. A reopened runtime first replays `Started` for
+/// active runs and `Exited` for finished runs not yet passed to [`Runtime::forget`], so both can
+/// arrive more than once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunEvent {
-    /// It runs.
+    /// The run started.
     Started {
-        /// Which.
+        /// Run ID.
         id: RunId,
-        /// Since when.
+        /// Start time.
         at: TimeMs,
-        /// Its first process, as the host numbers it (a sandboxed run's is the sandbox's own pid 1, which holds its root).
+        /// Host PID of the first process. For a sandboxed run this is the sandbox's PID 1, which
+        /// holds its root.
         pid: u32,
     },
-    /// It is over (or never started: cause `start_failed`).
+    /// The run finished, or failed to start with cause `start_failed`.
     Exited {
-        /// Which.
+        /// Run ID.
         id: RunId,
-        /// How.
+        /// Exit status and resource usage.
         report: RunReport,
     },
-    /// The runtime's own process died and was replaced; everything it ran is gone or being killed. `Exited` with cause `lost` follows for each.
+    /// The runtime's process died and was replaced. All its runs are dead or being killed, and each
+    /// gets an `Exited` with cause `lost`.
     Restarted,
-    /// It waited for a lane of its job, and none came free for a while. It has not begun and is forgotten: it may be launched anywhere.
+    /// The task waited too long for a concurrency slot. It never started and can be launched on any
+    /// node.
     Returned {
-        /// Which.
+        /// Run ID.
         id: RunId,
     },
 }
 
-/// A run as the runtime sees it now.
+/// Current state of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observed {
-    /// Which.
+    /// Run ID.
     pub id: RunId,
-    /// When it started.
+    /// Start time.
     pub started: TimeMs,
-    /// First process on the host; 0 when over.
+    /// Host PID of the first process; 0 after exit.
     pub pid: u32,
-    /// Where its output is.
+    /// Log directory.
     pub logs: PathBuf,
-    /// The report, if it is over.
+    /// Exit report, once finished.
     pub exited: Option<RunReport>,
 }
 
-/// The capability to make sandboxes whose files are on disk.
+/// The capability to create disk-backed sandboxes.
 pub const ON_DISK: &str = "sandbox-on-disk";
 
-/// The capability to limit the memory of a whole run, with its files in memory; told only where it is missing.
+/// The capability to limit a run's total memory, including in-memory files. Reported only when
+/// missing.
 pub const GROUPS: &str = "cgroups";
 
-/// What a host can do, and what is lost for each thing it cannot.
+/// Result of probing one host feature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capability {
     /// Short name: `user-namespaces`, `cgroup-memory`, `seccomp`, …
     pub name: String,
-    /// Whether it works here (probed by doing it, not by a version number).
+    /// Whether the feature worked when tried. Version numbers are not consulted.
     pub works: bool,
-    /// What was found.
+    /// Details from the probe.
     pub found: String,
-    /// What is lost without it, and what to do about it; empty when it works.
+    /// Impact of the missing feature and how to enable it; empty if it works.
     pub lost: String,
-    /// Whether nothing can run in a sandbox without it.
+    /// Whether sandboxes require the feature.
     pub required: bool,
 }
 
-/// Usage of a live run.
+/// Resource usage of an active run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Usage {
-    /// Processor time so far, microseconds.
+    /// CPU time so far in microseconds.
     pub cpu_us: u64,
-    /// Memory now, bytes.
+    /// Current memory use in bytes.
     pub memory: u64,
-    /// Processes now.
+    /// Current number of processes.
     pub pids: u32,
 }
 
-/// Why a runtime could not do something.
+/// An error from a runtime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RuntimeError {
     /// No such run.
     NotFound(String),
-    /// The request cannot be done as asked; nothing was changed.
+    /// The request is invalid. Nothing was changed.
     Invalid(String),
-    /// The host lacks what it takes.
+    /// The host lacks a required feature.
     Unsupported(String),
-    /// The runtime cannot be reached or failed; what became of the request is not known.
+    /// The runtime failed or is unreachable. The request's outcome is unknown.
     Unavailable(String),
-    /// Not now; nothing was changed, and the same is to be asked again.
+    /// The runtime is busy. Nothing was changed; retry the request.
     Busy(String),
 }
 
@@ -271,101 +280,105 @@ impl std::fmt::Display for RuntimeError {
 
 impl std::error::Error for RuntimeError {}
 
-/// Takes events from a runtime, on the runtime's own thread; must not block for long. Batches keep their order.
+/// Receives ordered event batches on the runtime's thread. Must not block for long.
 pub type EventSink = Box<dyn Fn(Vec<RunEvent>) + Send + Sync>;
 
-/// Something that runs things on this host. Calls are synchronous and short; what happens later is told through the [`EventSink`]
-/// given at construction. Runs outlive the daemon: a runtime that is opened again over the same directory goes on with what runs.
+/// Runs tasks and sandboxes on this host. Calls are synchronous and brief; later results arrive
+/// through the [`EventSink`]. Runs outlive the daemon, and a runtime reopened on the same directory
+/// adopts them.
 pub trait Runtime: Send + Sync + 'static {
-    /// What this host can do.
+    /// Returns the host's capabilities.
     fn capabilities(&self) -> Vec<Capability>;
 
-    /// Starts a batch. Each is answered by `Started` or by `Exited` with cause `start_failed`. Starting an id that is known starts
-    /// nothing: what was told of it last is told again.
+    /// Starts a batch. Each run produces `Started`, or `Exited` with cause `start_failed`.
+    /// Launching a known ID only replays its last event.
     ///
     /// # Errors
-    /// Only when the runtime cannot be reached; then nothing may be assumed of the batch until [`Runtime::observe`].
+    /// Fails only if the runtime is unreachable. The batch's state is then unknown until
+    /// [`Runtime::observe`].
     fn launch(&self, batch: Vec<Launch>) -> Result<(), RuntimeError>;
 
-    /// Starts a program in a running sandbox; answered like a launch.
+    /// Starts a program in a running sandbox, with the same events as a launch.
     ///
     /// # Errors
-    /// As [`Runtime::launch`].
+    /// See [`Runtime::launch`].
     fn exec(&self, exec: Exec) -> Result<(), RuntimeError>;
 
-    /// Feeds standard input; `eof` closes it afterwards. Bytes that do not fit the pipe are kept up to 1 MiB per run.
+    /// Writes to standard input, then closes it if `eof` is set. Buffers up to 1 MiB per run when
+    /// the pipe is full.
     ///
     /// # Errors
-    /// `NotFound`, or `Invalid` when the run has no standard input or its buffer is full.
+    /// `NotFound`, or `Invalid` if the run has no standard input or the buffer is full.
     fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> Result<(), RuntimeError>;
 
-    /// Sends a signal to a run's first process; for a command in a sandbox, those that end or halt it to all that it started.
+    /// Signals a run's first process. For an exec, terminating and stopping signals also reach its
+    /// descendants.
     ///
     /// # Errors
-    /// `NotFound` when it is not running, `Invalid` for a number that is no signal.
+    /// `NotFound` if the run is not active; `Invalid` for an unknown signal.
     fn signal(&self, id: &RunId, signal: i32) -> Result<(), RuntimeError>;
 
-    /// Changes the size of a run's terminal.
+    /// Resizes a run's terminal.
     ///
     /// # Errors
-    /// `NotFound` when it is not running, `Invalid` when it has no terminal.
+    /// `NotFound` if the run is not active; `Invalid` if it has no terminal.
     fn resize(&self, id: &RunId, rows: u16, columns: u16) -> Result<(), RuntimeError>;
 
-    /// Ends runs: SIGTERM to everything in each, and SIGKILL to what is left after `grace` (at once when zero). A sandbox takes its
-    /// execs with it.
+    /// Sends SIGTERM to all processes of each run, then SIGKILL after `grace` (immediately if
+    /// zero). Stopping a sandbox also stops its execs.
     ///
     /// # Errors
-    /// Only when the runtime cannot be reached.
+    /// Fails only if the runtime is unreachable.
     fn stop(&self, ids: &[RunId], grace: Millis) -> Result<(), RuntimeError>;
 
-    /// Lets runs that have a lease live until a later moment. What has none, is being ended or is over is left as it is.
+    /// Extends leases. Ignores runs that have no lease, are stopping or have finished.
     ///
     /// # Errors
-    /// Only when the runtime cannot be reached.
+    /// Fails only if the runtime is unreachable.
     fn renew(&self, ids: &[RunId], until: BootMs) -> Result<(), RuntimeError>;
 
-    /// Lets the runtime drop what it remembers of runs that are over (the caller has made their reports durable).
+    /// Discards the records of finished runs. The caller must have stored their reports durably.
     ///
     /// # Errors
-    /// Only when the runtime cannot be reached.
+    /// Fails only if the runtime is unreachable.
     fn forget(&self, ids: &[RunId]) -> Result<(), RuntimeError>;
 
-    /// Every run it knows: running, or over and not forgotten.
+    /// Lists active runs and finished runs that are not yet forgotten.
     ///
     /// # Errors
-    /// Only when the runtime cannot be reached.
+    /// Fails only if the runtime is unreachable.
     fn observe(&self) -> Result<Vec<Observed>, RuntimeError>;
 
-    /// Usage of a live run.
+    /// Returns a run's resource usage.
     ///
     /// # Errors
-    /// `NotFound` when it is not running.
+    /// `NotFound` if the run is not active.
     fn usage(&self, id: &RunId) -> Result<Usage, RuntimeError>;
 
-    /// The directory through which the files of a running sandbox can be opened on this host (`/proc/<pid>/root`).
+    /// Returns the host path of a sandbox's root (`/proc/<pid>/root`).
     ///
     /// # Errors
-    /// `NotFound` when it is not running.
+    /// `NotFound` if the sandbox is not running.
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError>;
 
-    /// The group of cgroup v2 that all runs are beneath, if they have one.
+    /// Returns the parent cgroup (v2) of all runs, if any.
     fn group(&self) -> Option<PathBuf> {
         None
     }
 
-    /// Whether this process is kept off some of its processors just now, out of the way of busy runs.
+    /// Whether this process's CPU affinity is currently restricted to avoid busy runs.
     fn narrows_affinity(&self) -> bool {
         false
     }
 
-    /// The user namespace whose users the files of sandboxes belong to, where that is not this process's own.
+    /// Returns the user namespace that owns sandbox files, if it differs from this process's.
     fn users(&self) -> Option<PathBuf> {
         None
     }
 
-    /// Ends everything and the runtime's own processes. Afterwards every call answers `Unavailable`.
+    /// Stops all runs and the runtime's own processes. Later calls return `Unavailable`.
     fn shutdown(&self);
 }
 
-/// Where a sandbox has Prism's own programs; it comes first in the path of commands.
+/// Directory of Prism's helper programs inside a sandbox. It is first on `PATH`.
 pub const TOOLS: &str = "/run/prism/bin";

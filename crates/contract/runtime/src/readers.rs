@@ -1,16 +1,16 @@
-//! Who reads a run's output while it is written. A small file beside the segments says from where on output is still wanted: the run
-//! waits for its readers then, as for any full pipe, where it would lose what they have not got yet.
+//! Tracks the offsets of log followers in a file next to the log segments, so that a run blocks
+//! instead of dropping unread output.
 
 use std::fmt::Write;
 
 use crate::BootMs;
 
-/// Name of the file for a stream, beside `stdout.<offset>`.
+/// Returns the name of a stream's readers file.
 pub fn readers_file(stream: &str) -> String {
     format!("{stream}.readers")
 }
 
-/// Its text: for each reader the offset of the first byte that it has not got yet, and until when that counts unless it is said again.
+/// Encodes each reader's next offset and the time at which its entry expires.
 pub fn readers_text(readers: impl IntoIterator<Item = (u64, BootMs)>) -> String {
     let mut text = String::new();
     for (offset, until) in readers {
@@ -19,7 +19,7 @@ pub fn readers_text(readers: impl IntoIterator<Item = (u64, BootMs)>) -> String 
     text
 }
 
-/// The first byte that somebody still wants, by that text.
+/// Returns the lowest offset that an unexpired reader still needs.
 pub fn first_wanted(text: &str, now: BootMs) -> Option<u64> {
     let lines = text.lines().filter_map(|line| {
         let (offset, until) = line.split_once(' ')?;

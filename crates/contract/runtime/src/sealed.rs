@@ -1,21 +1,21 @@
-//! A small text file that shows its own damage: the text, then a line with its checksum. Used by whoever keeps records as files.
+//! Small text files with a trailing checksum line that detects corruption.
 
 use std::io;
 use std::path::Path;
 
-/// What stands between the text and its checksum.
+/// Separator between the text and its checksum.
 const MARK: &[u8] = b"\n#";
 /// Digits of the checksum.
 const DIGITS: usize = 16;
 
-/// FNV-1a: every change of one byte changes it.
+/// FNV-1a, which detects every single-byte change.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum: u64, b| {
         (sum ^ u64::from(*b)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
-/// The text with its checksum.
+/// Appends the checksum to the text.
 pub fn seal(mut text: Vec<u8>) -> Vec<u8> {
     let sum = checksum(&text);
     text.extend(MARK);
@@ -23,10 +23,11 @@ pub fn seal(mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// The text of a sealed file. A file without a checksum is of an earlier version, and is taken as it is.
+/// Verifies and strips the checksum. Files from older versions have none and are accepted
+/// unchanged.
 ///
 /// # Errors
-/// `InvalidData`, naming the file and the byte, when it was changed since.
+/// `InvalidData`, with the path and offset, if the file is corrupt.
 pub fn unseal<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]> {
     let Some(at) = bytes.windows(MARK.len()).rposition(|w| w == MARK) else {
         return Ok(bytes);
@@ -36,13 +37,13 @@ pub fn unseal<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]> {
     match rest.get(MARK.len()..) {
         Some(found) if found == wanted => Ok(text),
         Some(found) if found.len() != wanted.len() => {
-            Err(damaged(path, at, "its checksum is not whole"))
+            Err(damaged(path, at, "its checksum is incomplete"))
         }
         _ => Err(damaged(path, 0, "its checksum does not match")),
     }
 }
 
-/// What is said of a file that holds something else than was written.
+/// Builds the error for a corrupt file.
 pub fn damaged(path: &Path, at: usize, what: &str) -> io::Error {
     let path = path.display();
     io::Error::new(
@@ -73,7 +74,7 @@ mod tests {
         for cut in 0..whole.len() {
             match unseal(path, &whole[..cut]) {
                 Ok(found) => assert!(found == &whole[..cut] && cut <= text.len() + 1),
-                Err(e) => assert!(e.to_string().contains("not whole"), "{e}"),
+                Err(e) => assert!(e.to_string().contains("incomplete"), "{e}"),
             }
         }
     }

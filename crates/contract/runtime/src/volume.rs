@@ -1,24 +1,24 @@
-//! What a run gets of the host: folders and files, devices, and a network.
+//! Encodes a run's volumes, devices and network settings as launch layers.
 
 use std::path::{Path, PathBuf};
 
 use crate::Launch;
 
-/// Before a volume among the layers of a launch. A supervisor of an earlier release finds no such layer and says so; one more field
-/// it would have misread.
+/// Prefix of a layer that encodes a volume. An older supervisor reports it as a missing layer,
+/// whereas it would misread a new field.
 const MARK: &str = "volume:";
 const DEVICE: &str = "device:";
 const NETWORK: &str = "network:";
 
-/// The word on this program's command line that makes it the relay of a run's network.
+/// Command-line argument that starts this program as a run's network relay.
 pub const RELAY: &str = "network-relay";
 
-/// A device file beneath `/dev` as one of a launch's layers.
+/// Encodes a device file under `/dev` as a layer.
 pub fn device_layer(path: &Path) -> PathBuf {
     format!("{DEVICE}{}", path.display()).into()
 }
 
-/// The folder with the settings of a relay as one of a launch's layers.
+/// Encodes the relay's configuration directory as a layer.
 pub fn network_layer(dir: &Path) -> PathBuf {
     format!("{NETWORK}{}", dir.display()).into()
 }
@@ -27,23 +27,23 @@ fn marked<'a>(layer: &'a Path, mark: &str) -> Option<&'a Path> {
     layer.to_str()?.strip_prefix(mark).map(Path::new)
 }
 
-/// One of them.
+/// A host file or directory mounted into a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// It, on the host.
+    /// Path on the host.
     pub path: PathBuf,
-    /// Where the run sees it; without a colon.
+    /// Mount path in the run. Must not contain a colon.
     pub at: PathBuf,
-    /// Whether the run may change nothing in it.
+    /// Whether the volume is read-only.
     pub read_only: bool,
 }
 
 impl Volume {
-    /// The directory in a plain run's scratch directory, beside `work`, that has a second link for each volume that may be written, at the
-    /// same place as the run's own.
+    /// Directory next to `work` in an unsandboxed run's scratch directory. It mirrors the run's
+    /// links to writable volumes.
     pub const LINKS: &str = "volumes";
 
-    /// It as one of a launch's layers.
+    /// Encodes the volume as a layer.
     pub fn into_layer(self) -> PathBuf {
         let way = if self.read_only { "ro" } else { "rw" };
         let mut text = std::ffi::OsString::from(format!("{MARK}{way}:"));
@@ -65,7 +65,7 @@ impl Volume {
 }
 
 impl Launch {
-    /// Its layers that are folders to lay over its image.
+    /// Returns the layers that are overlay directories.
     pub fn laid_over(&self) -> impl DoubleEndedIterator<Item = &PathBuf> {
         let layers = self.layers.iter();
         layers.filter(|layer| {
@@ -75,17 +75,17 @@ impl Launch {
         })
     }
 
-    /// Its device files.
+    /// Returns the device files.
     pub fn devices(&self) -> impl Iterator<Item = &Path> {
         self.layers.iter().filter_map(|layer| marked(layer, DEVICE))
     }
 
-    /// The folder with the settings of its relay, if it has a network.
+    /// Returns the relay's configuration directory, if the run has a network.
     pub fn network(&self) -> Option<&Path> {
         self.layers.iter().find_map(|layer| marked(layer, NETWORK))
     }
 
-    /// Its volumes.
+    /// Returns the volumes.
     pub fn volumes(&self) -> impl Iterator<Item = Volume> {
         self.layers
             .iter()

@@ -1,11 +1,12 @@
-//! The form of a secret at rest: the id of its key, a nonce, and its value under AES-256-GCM, bound to its namespace and name.
+//! Encrypts secrets at rest. A stored secret is a key ID, a nonce and an AES-256-GCM ciphertext
+//! bound to the secret's namespace and name.
 
 #![forbid(unsafe_code)]
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::digest::{SHA256, digest};
 
-/// What secrets are sealed with. It is kept apart from them.
+/// An encryption key, stored separately from the secrets it protects.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SealingKey(pub [u8; 32]);
 
@@ -21,18 +22,18 @@ fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// The id of the key that something was sealed with.
+/// Returns the ID of the key that encrypted a secret.
 pub fn key_id(sealed: &[u8]) -> Option<u64> {
     sealed.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 impl SealingKey {
-    /// A new one.
+    /// Generates a random key.
     pub fn generate() -> Self {
         Self(random())
     }
 
-    /// Names it, and says nothing of it.
+    /// Returns an ID that does not reveal the key.
     pub fn id(&self) -> u64 {
         key_id(digest(&SHA256, &self.0).as_ref()).expect("a digest has 32 bytes")
     }
@@ -43,7 +44,7 @@ impl SealingKey {
         )
     }
 
-    /// Seals the value of a secret.
+    /// Encrypts a secret's value.
     pub fn seal(&self, namespace: &str, name: &str, value: &[u8]) -> Vec<u8> {
         let (nonce, mut body) = (random::<NONCE_LEN>(), value.to_vec());
         self.cipher()
@@ -56,7 +57,7 @@ impl SealingKey {
         [&self.id().to_be_bytes()[..], &nonce, &body].concat()
     }
 
-    /// The value, unless it was changed, or sealed with another key or for another secret.
+    /// Decrypts a value. Returns `None` if it was modified or belongs to another key or secret.
     pub fn open(&self, namespace: &str, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, body) = sealed.get(size_of::<u64>()..)?.split_first_chunk()?;
         let mut body = body.to_vec();

@@ -1,4 +1,5 @@
-//! A real etcd for tests: on a free port of loopback, in a temporary directory, ended with its test. Needs `etcd` and `etcdctl`.
+//! Runs a real etcd on loopback in a temporary directory for the duration of a test. Requires
+//! `etcd` and `etcdctl`.
 
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -11,10 +12,10 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-/// Longest time that anything here may take.
+/// Timeout for every operation.
 pub const LIMIT: Duration = Duration::from_secs(60);
 
-/// Whether the machine has an etcd; says so when not.
+/// Whether etcd is installed. Prints a notice if not.
 pub fn has_etcd() -> bool {
     let found = Command::new("etcd")
         .arg("--version")
@@ -28,10 +29,11 @@ pub fn has_etcd() -> bool {
     found
 }
 
-/// Ports that were free a moment ago. They are below those that the kernel hands out, so that no connection takes one while its etcd is down.
+/// Finds free ports below the ephemeral range, so that outgoing connections cannot take one while
+/// etcd is down.
 ///
 /// # Panics
-/// When there is none.
+/// If no port is free.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     let random = std::hash::RandomState::new();
     let ports =
@@ -41,31 +43,31 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
     bound.map(|listener| listener.local_addr().expect("it is bound").port())
 }
 
-/// One running member.
+/// A running etcd member.
 #[derive(Debug)]
 pub struct Etcd {
     child: Option<Child>,
     arguments: Vec<String>,
-    /// Its client URL.
+    /// Client URL.
     pub url: String,
     dir: TempDir,
-    /// What `etcdctl` is told beside.
+    /// Extra arguments for `etcdctl`.
     with: Vec<String>,
 }
 
 impl Etcd {
-    /// A cluster of one, with these arguments more.
+    /// Starts a single-member cluster with extra arguments.
     ///
     /// # Panics
-    /// When it does not start.
+    /// If etcd does not start.
     pub fn start(arguments: &[&str]) -> Self {
         Self::start_over("http", arguments)
     }
 
-    /// The same with another scheme of its client URL.
+    /// Starts a single-member cluster with the given client URL scheme.
     ///
     /// # Panics
-    /// When it does not start.
+    /// If etcd does not start.
     pub fn start_over(scheme: &str, arguments: &[&str]) -> Self {
         // Another program may take a port in between.
         for _ in 0..5 {
@@ -79,10 +81,10 @@ impl Etcd {
         panic!("etcd does not start");
     }
 
-    /// Three members of one cluster.
+    /// Starts a three-member cluster.
     ///
     /// # Panics
-    /// When they do not start.
+    /// If a member does not start.
     pub fn three() -> [Self; 3] {
         let [a, b, c, d, e, f] = free_ports();
         let members = [("one", d), ("two", e), ("three", f)];
@@ -97,10 +99,10 @@ impl Etcd {
         all
     }
 
-    /// Waits until it serves with a majority of the others.
+    /// Waits until the member is healthy and has a quorum.
     ///
     /// # Panics
-    /// When it does not come to that.
+    /// On timeout.
     pub fn wait_healthy(&self) {
         let until = Instant::now() + LIMIT;
         while !self.is_healthy() {
@@ -150,10 +152,10 @@ impl Etcd {
         }
     }
 
-    /// Starts it, also again.
+    /// Starts or restarts the process.
     ///
     /// # Panics
-    /// When it cannot be started.
+    /// If spawning fails.
     pub fn run(&mut self) {
         let log = std::fs::File::options()
             .append(true)
@@ -170,10 +172,11 @@ impl Etcd {
         self.child = Some(child);
     }
 
-    /// Starts a cluster of one again, and waits until it serves. It ends at once while another program has one of its ports.
+    /// Restarts a single-member cluster until it is healthy. etcd exits immediately while one of
+    /// its ports is in use.
     ///
     /// # Panics
-    /// With its log, when it does not come to that.
+    /// On timeout, with etcd's log.
     pub fn run_until_healthy(&mut self) {
         let until = Instant::now() + 2 * LIMIT;
         self.run();
@@ -186,7 +189,7 @@ impl Etcd {
         }
     }
 
-    /// The errors that it has told of.
+    /// Returns the errors that etcd logged.
     fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
@@ -196,7 +199,7 @@ impl Etcd {
         address
     }
 
-    /// Whether it listens within the limit.
+    /// Whether etcd starts listening before the timeout.
     fn answers(&self) -> bool {
         let until = Instant::now() + Duration::from_secs(20);
         while Instant::now() < until {
@@ -208,28 +211,28 @@ impl Etcd {
         false
     }
 
-    /// Its process.
+    /// Returns the process ID.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If etcd is not running.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").id()
     }
 
-    /// kill -9.
+    /// Sends SIGKILL.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If etcd is not running.
     pub fn kill(&mut self) {
         let mut child = self.child.take().expect("it runs");
         child.kill().expect("it is our own");
         child.wait().expect("it is our own");
     }
 
-    /// `STOP` or `CONT`.
+    /// Sends a signal such as `STOP` or `CONT`.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If etcd is not running.
     pub fn signal(&self, signal: &str) {
         let status = Command::new("kill")
             .args([format!("-{signal}"), self.pid().to_string()])
@@ -241,10 +244,10 @@ impl Etcd {
         self.ask(&["endpoint", "health"]).status.success()
     }
 
-    /// Runs etcdctl against it, and says what came of it.
+    /// Runs `etcdctl` and returns its output and status.
     ///
     /// # Panics
-    /// When there is no etcdctl.
+    /// If `etcdctl` is not installed.
     pub fn ask(&self, arguments: &[&str]) -> Output {
         Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
@@ -255,10 +258,10 @@ impl Etcd {
             .expect("etcdctl is here")
     }
 
-    /// Runs etcdctl against it, which is to do it.
+    /// Runs `etcdctl` and returns its output.
     ///
     /// # Panics
-    /// When it does not.
+    /// If the command fails.
     pub fn ctl(&self, arguments: &[&str]) -> String {
         let output = self.ask(arguments);
         assert!(
@@ -269,15 +272,16 @@ impl Etcd {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What etcdctl is told from now on beside, such as certificates.
+    /// Sets extra arguments, such as certificates, for later `etcdctl` calls.
     pub fn tell_ctl(&mut self, arguments: &[&str]) {
         self.with = arguments.iter().map(|a| (*a).to_owned()).collect();
     }
 
-    /// Lets in only users from now on: `root` with the password `secret`, and `prism` with `right`, to whom a prefix belongs.
+    /// Enables authentication with the users `root` (password `secret`) and `prism` (password
+    /// `right`), who owns `prefix`.
     ///
     /// # Panics
-    /// When etcd does not do it.
+    /// If a command fails.
     pub fn have_users(&self, prefix: &str) {
         // Some versions make this role by themselves.
         let _made = self.ask(&["role", "add", "root"]);
@@ -295,10 +299,10 @@ impl Etcd {
         }
     }
 
-    /// Makes room after the alarm `NOSPACE`: drops the history of before `key` was changed last, and lifts the alarm.
+    /// Compacts history up to the last change of `key` and clears the `NOSPACE` alarm.
     ///
     /// # Panics
-    /// When etcd does not do it.
+    /// If a command fails.
     pub fn make_room(&self, key: &str) {
         let now = self.revision(key);
         self.ctl(&["compact", &now, "--physical"]);
@@ -306,10 +310,10 @@ impl Etcd {
         self.ctl(&["alarm", "disarm"]);
     }
 
-    /// etcd's revision, as a look at a key shows it.
+    /// Returns the revision that etcd reports when reading `key`.
     ///
     /// # Panics
-    /// When it does not.
+    /// If the response has no revision.
     pub fn revision(&self, key: &str) -> String {
         let now = self.ctl(&["get", key, "--write-out=json"]);
         let now = now.split("\"revision\":").nth(1).expect("it says so");
@@ -326,18 +330,18 @@ impl Drop for Etcd {
     }
 }
 
-/// An authority, and what it signed, as files: `ca.pem`, and `.pem` and `.key` of `server`, `client` and `named`, which is a client
-/// with a common name.
+/// Test certificates: `ca.pem`, and `.pem` and `.key` files for `server`, `client` and `named` (a
+/// client with a common name).
 #[derive(Debug)]
 pub struct Certificates {
     dir: TempDir,
 }
 
 impl Certificates {
-    /// New ones.
+    /// Generates the certificates.
     ///
     /// # Panics
-    /// When they cannot be made.
+    /// If generation fails.
     pub fn new() -> Self {
         let made = || -> Result<TempDir, Box<dyn std::error::Error>> {
             let dir = tempfile::tempdir()?;
@@ -368,25 +372,25 @@ impl Certificates {
         }
     }
 
-    /// Where a file is.
+    /// Returns the path of a file.
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory().join(name)
     }
 
-    /// The same as text.
+    /// Returns the path of a file as a string.
     pub fn text(&self, name: &str) -> String {
         self.path(name).display().to_string()
     }
 
-    /// Where all are.
+    /// Returns the directory that contains the files.
     pub fn directory(&self) -> &Path {
         self.dir.path()
     }
 
-    /// A cluster of one that shows these, and asks for a certificate of the same authority.
+    /// Starts a single-member cluster that requires mutual TLS with these certificates.
     ///
     /// # Panics
-    /// When it does not start.
+    /// If etcd does not start.
     pub fn etcd(&self) -> Etcd {
         let mut etcd = Etcd::start_over(
             "https",

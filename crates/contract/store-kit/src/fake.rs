@@ -1,4 +1,4 @@
-//! An engine in memory, for tests of whatever stands on a store. Keeps nothing; never for a cluster.
+//! An in-memory store for tests. It persists nothing.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,46 +9,47 @@ use prism_store::{
     SnapshotPin, Status, Store, StoreError, Table, Watch, Window,
 };
 
-/// A store that forgets everything when it is dropped, and refuses what it is told to refuse.
+/// An in-memory store with fault injection.
 #[derive(Debug, Clone)]
 pub struct FakeStore {
     table: Arc<SharedTable>,
     faults: Arc<Mutex<Faults>>,
 }
 
-/// What is refused although the table would take it.
+/// The injected faults.
 #[derive(Debug, Default)]
 struct Faults {
-    /// Commits that are still taken, and why those after them are not.
+    /// Number of commits still to accept, and the error for later ones.
     commits: Option<(u64, StoreError)>,
     doubts: bool,
 }
 
 impl FakeStore {
-    /// An empty store that keeps this much of the past.
+    /// Creates an empty store with this history window.
     pub fn new(window: Window) -> Self {
         let table = SharedTable::new(Table::new(window));
         let faults = Arc::default();
         Self { table, faults }
     }
 
-    /// The same store without what this one was told to refuse, as another server has it.
+    /// Returns a handle to the same data without the injected faults, as another server would have.
     pub fn beside(&self) -> Self {
         let (table, faults) = (self.table.clone(), Arc::default());
         Self { table, faults }
     }
 
-    /// Takes so many commits and then none, for this reason; whoever leads is not told of another leader.
+    /// Accepts `after` more commits, then fails with `why`. The leader is not notified of a
+    /// leadership change.
     pub fn refuse_commits(&self, after: u64, why: StoreError) {
         self.faults().commits = Some((after, why));
     }
 
-    /// Takes commits again.
+    /// Accepts commits again.
     pub fn take_commits(&self) {
         self.faults().commits = None;
     }
 
-    /// From now on it confirms nobody's lead, or does again; commits are taken meanwhile.
+    /// Sets whether leadership confirmation fails. Commits are unaffected.
     pub fn doubt(&self, doubts: bool) {
         self.faults().doubts = doubts;
     }
@@ -57,7 +58,7 @@ impl FakeStore {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why the next commit is refused, if it is.
+    /// Returns the injected error for the next commit, if any.
     fn refusal(&self) -> Option<StoreError> {
         let mut faults = self.faults();
         let (left, why) = faults.commits.as_mut()?;
@@ -70,7 +71,7 @@ impl FakeStore {
         }
     }
 
-    /// Stops it, as a crash would: everything is refused from then on.
+    /// Simulates a crash. All later operations fail.
     pub fn stop(&self) {
         self.table.stop("stopped by its test");
     }

@@ -1,4 +1,4 @@
-//! The fake passes the suite that it stands in for.
+//! Runs the conformance suite against the in-memory store.
 
 use std::sync::Arc;
 

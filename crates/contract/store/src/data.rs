@@ -1,5 +1,4 @@
-//! The values that cross the contract: keys, revisions, batches, pages and commits. Plain data; nothing here touches
-//! a disk or a clock. Used by every engine and every caller.
+//! Data types of the store interface: keys, revisions, batches, pages and commits.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -12,13 +11,13 @@ use smallvec::SmallVec;
 
 use crate::{MAX_BATCH_BYTES, MAX_KEY_BYTES, StoreError};
 
-/// What a key maps to. An engine keeps the buffer it is given: do not pass a small slice of a large one.
+/// A stored value. Backends retain the buffer, so do not pass a small slice of a large one.
 pub type Value = Bytes;
 
-/// Bytes of a key that lie in the key itself: all of Prism's own keys do, so that to compare two touches no other memory.
+/// Inline capacity of a key. All of Prism's keys fit, so comparisons need no heap access.
 const IN_PLACE: usize = 56;
 
-/// A key: bytes, ordered as bytes are.
+/// A byte string key, ordered lexicographically.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Key(SmallVec<[u8; IN_PLACE]>);
 
@@ -85,7 +84,7 @@ impl<'de> Deserialize<'de> for Key {
     }
 }
 
-/// Reads a key where it lies, without a copy on the way.
+/// Deserializes a key without an intermediate copy.
 struct Bytewise;
 
 impl Visitor<'_> for Bytewise {
@@ -112,7 +111,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// Counts commits: 0 is the empty store, and every committed batch takes the next one.
+/// A commit counter. The empty store is at 0, and each committed batch adds one.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -125,12 +124,12 @@ impl fmt::Display for Revision {
     }
 }
 
-/// What one commit changes. Deletes come before puts; of several puts of a key the last one counts.
+/// The changes of one commit. Deletes apply before puts, and the last put of a key wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// Keys to set.
     pub puts: Vec<(Key, Value)>,
-    /// Keys to remove; one that is absent changes nothing.
+    /// Keys to remove. Missing keys are ignored.
     pub deletes: Vec<Key>,
 }
 
@@ -158,16 +157,16 @@ impl Batch {
         self
     }
 
-    /// Bytes of all keys and values.
+    /// Total size of the keys and values in bytes.
     pub fn bytes(&self) -> usize {
         let puts: usize = self.puts.iter().map(|(k, v)| k.len() + v.len()).sum();
         puts + self.deletes.iter().map(|k| k.len()).sum::<usize>()
     }
 
-    /// Whether a store takes it.
+    /// Checks the size limits.
     ///
     /// # Errors
-    /// [`StoreError::TooLarge`] when the batch or a key is over the limit.
+    /// [`StoreError::TooLarge`] if the batch or a key exceeds its limit.
     pub fn check(&self) -> Result<(), StoreError> {
         let too_large = |what, bytes, limit| StoreError::TooLarge { what, bytes, limit };
         let keys = self.puts.iter().map(|(key, _)| key).chain(&self.deletes);
@@ -181,7 +180,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Whether it changes nothing.
+    /// Whether the batch has no operations.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.deletes.is_empty()
     }
@@ -192,13 +191,13 @@ impl Batch {
 pub struct Item {
     /// The key.
     pub key: Key,
-    /// Its value.
+    /// The value.
     pub value: Value,
-    /// The revision that set it.
+    /// Revision at which the value was set.
     pub revision: Revision,
 }
 
-/// A range of keys: from `start`, before `end`.
+/// A half-open range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct KeyRange {
     /// First key, inclusive.
@@ -208,7 +207,7 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// Everything.
+    /// The range of all keys.
     pub fn all() -> Self {
         Self::default()
     }
@@ -220,7 +219,7 @@ impl KeyRange {
         Self { start, end }
     }
 
-    /// The same range, from just after `key`: how a reader asks for the next page.
+    /// Restricts the range to keys after `key`, for reading the next page.
     #[must_use]
     pub fn after(mut self, key: &Key) -> Self {
         let mut next = key.to_vec();
@@ -238,32 +237,32 @@ fn after_prefix(prefix: &[u8]) -> Option<Key> {
     Some(Key::from(end))
 }
 
-/// One answer to a range read.
+/// One page of a range read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     /// The items, in order of their keys.
     pub items: Vec<Item>,
-    /// The revision the page shows; pass it as `at` for the next page.
+    /// Revision that was read. Pass it as `at` for the next page.
     pub revision: Revision,
     /// Whether the range holds more after the last item.
     pub more: bool,
 }
 
-/// One key of a commit.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The key.
     pub key: Key,
-    /// Its new value; `None` when it was removed.
+    /// New value; `None` if the key was removed.
     pub value: Option<Value>,
 }
 
-/// What one revision changed, in order of the keys.
+/// The changes of one revision, in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// The revision.
     pub revision: Revision,
-    /// The changes that the watch asked for.
+    /// The changes that match the watch's prefix.
     pub changes: Vec<Change>,
 }
 

@@ -1,36 +1,38 @@
-//! Why a store says no. Every error says what became of the write and whether asking again can help.
+//! Store errors. Each reports the write's outcome and whether a retry can succeed.
 
 use prism_types::{Fence, Outcome};
 
 use crate::Revision;
 
-/// Why a store said no.
+/// An error from a store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Another leadership was granted since, or this one never was.
+    /// The fencing token is stale or was never granted.
     #[error(
-        "the write carries fence {} but the latest granted is {}; nothing was changed, stop acting as the leader",
+        "the write has fencing token {} but the latest is {}; nothing was changed, and this server must step down as leader",
         given.0, latest.0
     )]
     Fenced {
-        /// The fence of the write.
+        /// Fencing token of the write.
         given: Fence,
-        /// The latest one granted.
+        /// Latest fencing token granted.
         latest: Fence,
     },
-    /// This server does not lead the store.
-    #[error("this server does not lead the store ({leader}); nothing was changed, ask the leader")]
+    /// This server is not the leader.
+    #[error(
+        "this server is not the store's leader ({leader}); nothing was changed, send the request to the leader"
+    )]
     NotLeader {
-        /// Who leads, as far as is known.
+        /// The current leader, if known.
         leader: String,
     },
-    /// The revision is older than what is kept.
+    /// The revision was compacted.
     #[error(
-        "revision {asked} was compacted, the oldest kept is {oldest}; read the current state and go on from there"
+        "revision {asked} was compacted and the oldest available is {oldest}; read the current state and resume from there"
     )]
     Compacted {
-        /// What was asked for.
+        /// The requested revision.
         asked: Revision,
         /// The oldest revision that can be read or watched from.
         oldest: Revision,
@@ -38,43 +40,43 @@ pub enum StoreError {
     /// The revision does not exist yet.
     #[error("revision {asked} is ahead of the store, which is at {latest}")]
     Ahead {
-        /// What was asked for.
+        /// The requested revision.
         asked: Revision,
-        /// The latest one.
+        /// The latest revision.
         latest: Revision,
     },
-    /// The batch or a key is larger than the store takes.
+    /// The batch or a key exceeds its size limit.
     #[error(
         "{what} of {bytes} bytes is over the limit of {limit}; nothing was changed, send less at once"
     )]
     TooLarge {
-        /// The batch, or the key.
+        /// Which of the two is too large.
         what: &'static str,
-        /// Its size.
+        /// Actual size in bytes.
         bytes: usize,
         /// The limit.
         limit: usize,
     },
-    /// What keeps the store refused, or does not answer. Known not to have been done.
-    #[error("the store cannot do this now ({why}); nothing was changed, {advice}")]
+    /// The backend rejected the request or is unreachable. The write was not applied.
+    #[error("the store is unavailable ({why}); nothing was changed, {advice}")]
     Unavailable {
-        /// What is wrong.
+        /// Description of the problem.
         why: String,
-        /// What to do about it.
+        /// Suggested fix.
         advice: String,
     },
-    /// What keeps the store has no room for more. Known not to have been done; reads go on.
-    #[error("the store has no room left ({why}); nothing was changed, {advice}")]
+    /// The backend is out of space. The write was not applied; reads still work.
+    #[error("the store is full ({why}); nothing was changed, {advice}")]
     Full {
-        /// What is wrong.
+        /// Description of the problem.
         why: String,
-        /// What to do about it.
+        /// Suggested fix.
         advice: String,
     },
-    /// The store stopped before the write was handed over.
+    /// The store stopped before the write was submitted.
     #[error("the store has stopped ({0}); nothing was changed, start it again")]
     Stopped(String),
-    /// The store stopped, or lost its quorum, after the write was handed over.
+    /// The store stopped or lost its quorum after the write was submitted.
     #[error(
         "the store stopped before it answered ({0}); the write may or may not have been applied, read it back"
     )]
@@ -82,7 +84,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// What became of the write.
+    /// Returns whether the write was applied.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Unanswered(_) => Outcome::Unknown,
@@ -90,7 +92,7 @@ impl StoreError {
         }
     }
 
-    /// Whether the same request may succeed later without any change to it.
+    /// Whether retrying the same request may succeed.
     pub fn retryable(&self) -> bool {
         match self {
             Self::NotLeader { .. }

@@ -1,9 +1,6 @@
-//! The contract of the store: ordered keys with revisions, batches committed atomically under a fence, reads at a
-//! revision, watches from a revision, and who leads.
-//!
-//! The store knows nothing of jobs. The control plane commits through [`Store`]; an engine implements it, and passes
-//! the suite in `prism-store-kit`. [`SharedTable`] is the part that all engines which keep their state in memory share:
-//! the versioned map, the window of recent revisions, and watches that read from it.
+//! The interface of the versioned key-value store: fenced atomic commits, historical reads, watches
+//! and leadership. Backends implement [`Store`] and must pass the suite in `prism-store-kit`.
+//! [`SharedTable`] provides their in-memory state.
 
 mod data;
 mod error;
@@ -18,8 +15,8 @@ pub use store::{BoxFuture, Leadership, Status, Store, Watch, Watcher};
 pub use table::{Refusal, Table, Window};
 pub use watch::{SharedTable, SnapshotPin};
 
-/// The largest batch an engine accepts, in bytes of keys and values: room for the largest request (64 MiB, its files as
-/// text) with all that one round of the leader may add to it.
+/// Maximum size of a batch's keys and values in bytes. It fits the largest request (64 MiB with
+/// files as text) plus the rest of one leader round.
 pub const MAX_BATCH_BYTES: usize = 160 * 1024 * 1024;
-/// The longest key, in bytes.
+/// Maximum key length in bytes.
 pub const MAX_KEY_BYTES: usize = 4096;

@@ -1,5 +1,4 @@
-//! The trait itself. Implemented by engines, called by the control plane; object safe, so a node picks an engine when
-//! it starts.
+//! The store trait. It is object safe so that a node can choose its backend at startup.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,58 +8,57 @@ use tokio::sync::watch;
 
 use crate::{Batch, Commit, Item, Key, KeyRange, Page, Revision, SnapshotPin, StoreError};
 
-/// A future that a trait object can return.
+/// A boxed future, which keeps the trait object safe.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Ordered keys with revisions, committed in batches under a fence.
+/// An ordered, versioned key-value store whose writes require a fencing token.
 pub trait Store: Send + Sync + std::fmt::Debug {
-    /// Takes the leadership: a fence that is greater than every one granted before, durably. Older fences are dead
-    /// from that moment.
+    /// Acquires leadership with a durable fencing token that supersedes all earlier ones.
     ///
     /// # Errors
-    /// [`StoreError::NotLeader`] when this server cannot lead, [`StoreError::Stopped`] and
-    /// [`StoreError::Unanswered`] when the store goes away.
+    /// [`StoreError::NotLeader`] if this server cannot lead; [`StoreError::Stopped`] or
+    /// [`StoreError::Unanswered`] if the store stops.
     fn lead(&self) -> BoxFuture<'_, Result<Leadership, StoreError>>;
 
-    /// Commits a batch, all of it or nothing, as one revision. An answer means it is durable. Commits that are
-    /// under way at the same time share one write to disk. Dropping the future does not take the batch back.
+    /// Commits a batch atomically as one revision and returns once it is durable. Concurrent
+    /// commits share a disk write. Dropping the future does not cancel the commit.
     ///
     /// # Errors
-    /// [`StoreError::Fenced`], [`StoreError::TooLarge`], or that the store does not lead or goes away; the error
-    /// says what became of the batch.
+    /// [`StoreError::Fenced`], [`StoreError::TooLarge`], loss of leadership or a stopped store. The
+    /// error reports the batch's outcome.
     fn commit(&self, fence: Fence, batch: Batch) -> BoxFuture<'_, Result<Revision, StoreError>>;
 
-    /// Whether the leadership of a fence held at a moment after this was called: whoever leads answers a question with what it has in
-    /// memory only when it does. Cheap: the lease that the other servers give is enough.
+    /// Confirms that `fence` was valid at some point after this call began. The leader must do this
+    /// before serving a read from memory. The check is cheap because a leader lease suffices.
     ///
     /// # Errors
-    /// [`StoreError::NotLeader`], or that the store has stopped.
+    /// [`StoreError::NotLeader`] or [`StoreError::Stopped`].
     fn confirm(&self, fence: Fence) -> BoxFuture<'_, Result<(), StoreError>> {
         let status = self.status();
         let answer = if status.leader && status.fence == fence {
             Ok(())
         } else {
             Err(StoreError::NotLeader {
-                leader: "another leadership was granted".to_owned(),
+                leader: "a newer leader was elected".to_owned(),
             })
         };
         Box::pin(std::future::ready(answer))
     }
 
-    /// Reads a key, now or as it was at a revision.
+    /// Reads a key at the given or latest revision.
     ///
     /// # Errors
-    /// [`StoreError::Compacted`], [`StoreError::Ahead`], or that the store has stopped.
+    /// [`StoreError::Compacted`], [`StoreError::Ahead`] or [`StoreError::Stopped`].
     fn get<'a>(
         &'a self,
         key: &'a [u8],
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Option<Item>, StoreError>>;
 
-    /// Reads at most `limit` items of a range in order, now or as it was at a revision.
+    /// Reads up to `limit` items in key order at the given or latest revision.
     ///
     /// # Errors
-    /// As [`Store::get`].
+    /// See [`Store::get`].
     fn range(
         &self,
         range: KeyRange,
@@ -68,61 +66,61 @@ pub trait Store: Send + Sync + std::fmt::Debug {
         limit: usize,
     ) -> BoxFuture<'_, Result<Page, StoreError>>;
 
-    /// Keeps the revision that is the latest here readable until the answer is dropped, however many commits follow: for a copy of
-    /// everything. What those replace stays in memory meanwhile, so it is to be read without waiting for anybody.
+    /// Keeps the latest local revision readable until the pin is dropped. Overwritten values stay
+    /// in memory meanwhile, so read promptly.
     ///
     /// # Errors
-    /// That the store has stopped.
+    /// [`StoreError::Stopped`].
     fn snapshot(&self) -> Result<SnapshotPin, StoreError>;
 
-    /// Watches the keys with a prefix: every commit after revision `after` that touches one, in order, each once,
-    /// none left out.
+    /// Watches a key prefix. Delivers each matching commit after revision `after` exactly once, in
+    /// order.
     ///
     /// # Errors
-    /// [`StoreError::Compacted`] when revisions after `after` are no longer kept, [`StoreError::Ahead`] when `after`
-    /// does not exist yet.
+    /// [`StoreError::Compacted`] if those revisions are gone; [`StoreError::Ahead`] if `after` does
+    /// not exist yet.
     fn watch(&self, prefix: Key, after: Revision) -> BoxFuture<'_, Result<Watch, StoreError>>;
 
-    /// Drops what is needed only to read or watch before `to`. The current state stays whole.
+    /// Discards history before `to`. Current values are unaffected.
     ///
     /// # Errors
-    /// [`StoreError::Ahead`] when `to` does not exist yet, or that the store does not lead or goes away.
+    /// [`StoreError::Ahead`] if `to` does not exist yet, loss of leadership or a stopped store.
     fn compact(&self, to: Revision) -> BoxFuture<'_, Result<(), StoreError>>;
 
-    /// Where the store stands.
+    /// Returns the current status.
     fn status(&self) -> Status;
 }
 
-/// Where a store stands.
+/// A store's revisions, leadership and size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The latest revision.
     pub revision: Revision,
     /// The oldest revision that can be read, or watched from.
     pub oldest: Revision,
-    /// The latest fence granted.
+    /// Latest fencing token granted.
     pub fence: Fence,
-    /// Whether this server leads the store.
+    /// Whether this server is the leader.
     pub leader: bool,
-    /// Keys held.
+    /// Number of keys.
     pub keys: usize,
 }
 
-/// A leadership that was granted.
+/// A term of leadership.
 #[derive(Debug)]
 pub struct Leadership {
-    /// What every write of this leader carries.
+    /// Fencing token for all writes in this term.
     pub fence: Fence,
     latest: watch::Receiver<u64>,
 }
 
 impl Leadership {
-    /// For engines: a leadership that is lost once `latest` shows a greater fence.
+    /// Creates a term that ends when `latest` has a higher token. For use by backends.
     pub fn new(fence: Fence, latest: watch::Receiver<u64>) -> Self {
         Self { fence, latest }
     }
 
-    /// Waits until another leadership was granted, or the store stopped.
+    /// Waits until a newer term starts or the store stops.
     pub async fn lost(&mut self) {
         let fence = self.fence.0;
         // An error means that the sender, and with it the store, is gone: lost as well.
@@ -130,26 +128,26 @@ impl Leadership {
     }
 }
 
-/// What an engine puts behind a [`Watch`].
+/// A backend's implementation of a [`Watch`].
 pub trait Watcher: Send {
-    /// The next commit.
+    /// Waits for the next commit.
     fn next(&mut self) -> BoxFuture<'_, Result<Commit, StoreError>>;
 }
 
-/// An open watch. Dropping it ends it.
+/// An open watch, cancelled when dropped.
 pub struct Watch(Box<dyn Watcher>);
 
 impl Watch {
-    /// For engines.
+    /// Wraps a backend's watcher.
     pub fn new(watcher: impl Watcher + 'static) -> Self {
         Self(Box::new(watcher))
     }
 
-    /// Waits for the next commit that touches the prefix. Safe to cancel: a commit is never lost by it.
+    /// Waits for the next matching commit. This method is cancel safe.
     ///
     /// # Errors
-    /// [`StoreError::Compacted`] when the watcher was so slow that revisions it has not seen are gone: read the
-    /// current state and watch again from its revision. [`StoreError::Stopped`] when the store has stopped.
+    /// [`StoreError::Compacted`] if the consumer fell too far behind: read the current state and
+    /// watch from its revision. [`StoreError::Stopped`] if the store has stopped.
     pub async fn next(&mut self) -> Result<Commit, StoreError> {
         self.0.next().await
     }

@@ -1,5 +1,4 @@
-//! The versioned map: the current value of every key, and what is needed to read or watch a window of recent
-//! revisions. No I/O, no clock; the same commits give the same table. Engines that keep state in memory apply to it.
+//! A deterministic in-memory map that keeps current values and a window of recent revisions.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Batch, Change, Commit, Key, Revision, StoreError, Value};
 
-/// How much of the past a table keeps.
+/// Limits on the history that a table retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Revisions.
+    /// Maximum number of revisions.
     pub revisions: usize,
-    /// Bytes of keys and values, of what the revisions set and of what they replaced.
+    /// Maximum bytes of keys, new values and replaced values.
     pub bytes: usize,
 }
 
@@ -26,17 +25,17 @@ impl Default for Window {
     }
 }
 
-/// Why a table refused a command; part of the outcome that all replicas agree on.
+/// Why a table rejected a command. All replicas reach the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The fence is not the latest granted, which is this.
+    /// The fencing token does not match the latest one, given here.
     Fenced(Fence),
-    /// The revision does not exist yet; the latest is this.
+    /// The revision is newer than the latest one, given here.
     Ahead(Revision),
 }
 
 impl Refusal {
-    /// As the error of a caller who gave this fence or this revision.
+    /// Converts to a store error, given the caller's fencing token and revision.
     pub fn into_error(self, given: Fence, asked: Revision) -> StoreError {
         match self {
             Self::Fenced(latest) => StoreError::Fenced { given, latest },
@@ -45,16 +44,15 @@ impl Refusal {
     }
 }
 
-/// A value, or that there is none, from a revision on.
+/// A value or tombstone and the revision that wrote it.
 #[derive(Clone, Debug)]
 pub(crate) struct Version {
     revision: u64,
     value: Option<Value>,
 }
 
-/// A commit of the window, and what each of its changes replaced (`None`: the key was not there). Older versions of a key are
-/// nowhere else: a key has only its latest one beside it, each change leads to the version before, and to forget a commit is to
-/// drop it.
+/// A retained commit and the versions it replaced (`None` for new keys). Old versions are stored
+/// only here, as a chain through the commits, so dropping a commit frees them.
 #[derive(Debug)]
 struct Past {
     commit: Commit,
@@ -62,7 +60,8 @@ struct Past {
     cost: usize,
 }
 
-/// What the changes of a commit replaced, in their order. Most commits have one change, which needs no memory of its own.
+/// The versions that a commit replaced, in order. The common single-change case needs no
+/// allocation.
 #[derive(Debug)]
 enum Replaced {
     One(Option<Version>),
@@ -92,15 +91,16 @@ impl Replaced {
     }
 }
 
-/// What one change is reckoned to cost on top of its bytes.
+/// Estimated overhead of one change in bytes.
 const CHANGE_COST: usize = 128;
 
 /// The versioned map.
 #[derive(Debug)]
 pub struct Table {
-    /// The latest version of every key. A removed key stays until no revision in the window shows what it was.
+    /// Latest version of every key. A tombstone remains while any retained revision can see the old
+    /// value.
     pub(crate) map: BTreeMap<Key, Version>,
-    /// Keys that have a value now.
+    /// Number of keys, excluding tombstones.
     live: usize,
     past: VecDeque<Past>,
     past_cost: usize,
@@ -127,7 +127,7 @@ impl Table {
         }
     }
 
-    /// A table at a revision whose past is gone, to be filled with [`Table::load`].
+    /// Creates a table at a revision with no history. Fill it with [`Table::load`].
     pub fn restored(window: Window, revision: Revision, fence: Fence) -> Self {
         let mut table = Self::new(window);
         table.revision = revision.0;
@@ -136,7 +136,7 @@ impl Table {
         table
     }
 
-    /// Sets a key as a snapshot holds it.
+    /// Inserts an entry from a snapshot.
     pub fn load(&mut self, key: Key, value: Value, revision: Revision) {
         let latest = Version {
             revision: revision.0,
@@ -157,17 +157,17 @@ impl Table {
         Revision(self.floor)
     }
 
-    /// The latest fence granted.
+    /// Latest fencing token granted.
     pub fn fence(&self) -> Fence {
         Fence(self.fence)
     }
 
-    /// Keys held.
+    /// Number of keys.
     pub fn keys(&self) -> usize {
         self.live
     }
 
-    /// Grants the next fence.
+    /// Grants the next fencing token.
     pub fn grant(&mut self) -> Fence {
         self.fence += 1;
         Fence(self.fence)
@@ -176,7 +176,7 @@ impl Table {
     /// Applies a batch as the next revision.
     ///
     /// # Errors
-    /// [`Refusal::Fenced`] when the fence is not the latest granted; nothing changes then.
+    /// [`Refusal::Fenced`] if `fence` is not the latest token. Nothing is changed.
     pub fn apply(&mut self, fence: Fence, batch: &Batch) -> Result<Revision, Refusal> {
         if fence.0 != self.fence || fence.0 == 0 {
             return Err(Refusal::Fenced(Fence(self.fence)));
@@ -209,7 +209,7 @@ impl Table {
         Ok(Revision(revision))
     }
 
-    /// Sets or removes one key. Answers what that replaced, or `None` if it changed nothing.
+    /// Sets or removes a key. Returns the replaced version, or `None` if nothing changed.
     fn set(&mut self, change: &Change, revision: u64) -> Option<Option<Version>> {
         let version = Version {
             revision,
@@ -229,7 +229,7 @@ impl Table {
         Some(Some(std::mem::replace(latest, version)))
     }
 
-    /// The value of a key that a revision of the window shows, and when it was set.
+    /// Returns a key's value at a retained revision, and the revision that set it.
     pub(crate) fn shown<'a>(
         &'a self,
         key: &Key,
@@ -247,10 +247,10 @@ impl Table {
         Some((version.value.as_ref()?, Revision(version.revision)))
     }
 
-    /// Drops what is needed only before `to`.
+    /// Discards history before `to`.
     ///
     /// # Errors
-    /// [`Refusal::Ahead`] when `to` does not exist yet.
+    /// [`Refusal::Ahead`] if `to` does not exist yet.
     pub fn compact(&mut self, to: Revision) -> Result<(), Refusal> {
         if to.0 > self.revision {
             return Err(Refusal::Ahead(Revision(self.revision)));
@@ -271,7 +271,7 @@ impl Table {
         }
     }
 
-    /// Raises the floor to `to`, or to the lowest pinned revision if that is lower.
+    /// Advances the oldest revision to `to`, but not past a pinned revision.
     fn drop_past(&mut self, to: u64) {
         let to = self.pins.iter().fold(to, |to, pin| to.min(*pin));
         while self.floor < to {
@@ -287,7 +287,7 @@ impl Table {
         }
     }
 
-    /// Drops a key that was removed, unless it was set again since or what it was is still shown.
+    /// Drops a tombstone unless the key was set again or its old value is still visible.
     fn forget(&mut self, key: &Key) {
         let gone = |latest: &Version| latest.value.is_none() && latest.revision <= self.floor;
         if self.map.get(key).is_some_and(gone) {
@@ -295,7 +295,7 @@ impl Table {
         }
     }
 
-    /// Keeps the floor at or below the current revision until [`Table::unpin`], so that a snapshot can read it.
+    /// Protects the current revision from compaction until [`Table::unpin`].
     pub(crate) fn pin(&mut self) -> Revision {
         self.pins.push(self.revision);
         Revision(self.revision)
@@ -308,11 +308,11 @@ impl Table {
         self.trim();
     }
 
-    /// Collects the commits after `after` that touch `prefix`, at most `limit`, looking at a bounded number of
-    /// revisions; also says up to which revision it has looked.
+    /// Collects up to `limit` commits after `after` that match `prefix`. Scans a bounded number of
+    /// revisions and also returns the last one scanned.
     ///
     /// # Errors
-    /// [`StoreError::Compacted`] when some of them are gone.
+    /// [`StoreError::Compacted`] if some of them are gone.
     pub fn commits_after(
         &self,
         prefix: &[u8],
@@ -357,7 +357,7 @@ fn length(value: Option<&Value>) -> usize {
     value.map_or(0, Value::len)
 }
 
-/// The changes of a batch in order of their keys, one for each key.
+/// Returns a batch's final change for each key, in key order.
 fn merged(batch: &Batch) -> Vec<Change> {
     let removed = batch.deletes.iter().map(|key| Change {
         key: key.clone(),

@@ -1,5 +1,4 @@
-//! Reads of a table: one key or a range, now or as it was at a revision. Never changes anything. Called by
-//! `SharedTable` and by engines that write snapshots.
+//! Key and range reads on a table, at the latest or an earlier revision.
 
 use std::ops::Bound;
 
@@ -7,7 +6,7 @@ use crate::table::{Table, Version};
 use crate::{Item, Key, KeyRange, Page, Revision, StoreError};
 
 impl Table {
-    /// Reads a key, now or as it was at a revision.
+    /// Reads a key at the given or latest revision.
     ///
     /// # Errors
     /// [`StoreError::Compacted`] or [`StoreError::Ahead`].
@@ -18,7 +17,7 @@ impl Table {
         Ok(found.and_then(|(name, latest)| self.item(name, latest, at)))
     }
 
-    /// Reads at most `limit` items of a range in order, now or as it was at a revision.
+    /// Reads up to `limit` items in key order at the given or latest revision.
     ///
     /// # Errors
     /// [`StoreError::Compacted`] or [`StoreError::Ahead`].
@@ -56,7 +55,7 @@ impl Table {
         Ok(page)
     }
 
-    /// A key as a revision shows it.
+    /// Returns a key's item at a revision.
     fn item(&self, key: &Key, latest: &Version, at: Revision) -> Option<Item> {
         let (value, revision) = self.shown(key, latest, at)?;
         Some(Item {

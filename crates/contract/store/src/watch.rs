@@ -1,5 +1,5 @@
-//! A table shared between the one task that applies and the many that read or watch. A watch keeps no queue: it holds
-//! a position and reads from the table's window, so a slow watcher costs nothing and is told when it fell behind.
+//! Shares a table between one writer and many readers. Watches read from the table's history
+//! instead of a queue, so a slow watcher uses no extra memory and gets an error if it falls behind.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -12,10 +12,10 @@ use crate::{
     Watch, Watcher,
 };
 
-/// How many commits a watch takes from the table at once.
+/// Number of commits that a watch reads per batch.
 const TAKE: usize = 64;
 
-/// A table that is read and watched while it is applied to.
+/// A table that supports concurrent reads and watches.
 #[derive(Debug)]
 pub struct SharedTable {
     table: RwLock<Table>,
@@ -47,7 +47,7 @@ impl SharedTable {
             .expect("applying never panics half way, so the lock cannot be poisoned")
     }
 
-    /// Changes the table, then wakes whoever waits for a change.
+    /// Modifies the table, then wakes the watchers.
     pub fn update<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
         let (answer, revision, fence) = {
             let mut table = self.write();
@@ -90,7 +90,7 @@ impl SharedTable {
         self.read().range(range, at, limit)
     }
 
-    /// Where the table stands.
+    /// Returns the current status.
     pub fn status(&self, leader: bool) -> Status {
         let table = self.read();
         Status {
@@ -118,12 +118,12 @@ impl SharedTable {
         }))
     }
 
-    /// The leadership of a fence that was granted.
+    /// Returns the leadership handle for a granted fencing token.
     pub fn leadership(&self, fence: Fence) -> Leadership {
         Leadership::new(fence, self.granted.subscribe())
     }
 
-    /// Ends all watches and leaderships: the store has stopped.
+    /// Marks the store as stopped, which ends all watches and leadership terms.
     pub fn stop(&self, why: impl Into<String>) {
         // Only the first reason counts.
         let _first = self.stopped.set(why.into());
@@ -131,10 +131,10 @@ impl SharedTable {
         self.granted.send_modify(|fence| *fence = u64::MAX);
     }
 
-    /// Whether the store still runs.
+    /// Checks that the store is running.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`] when it does not.
+    /// [`StoreError::Stopped`].
     pub fn running(&self) -> Result<(), StoreError> {
         match self.stopped.get() {
             None => Ok(()),
@@ -156,7 +156,7 @@ impl SharedTable {
     }
 }
 
-/// A revision that stays readable.
+/// Protects a revision from compaction until dropped.
 #[derive(Debug)]
 pub struct SnapshotPin {
     table: Arc<SharedTable>,
@@ -170,7 +170,7 @@ impl SnapshotPin {
     /// Reads a page of the pinned revision.
     ///
     /// # Errors
-    /// None that a pin does not rule out; the type is that of [`Table::range`].
+    /// Never fails, because the pin rules out the errors of [`Table::range`].
     pub fn range(&self, range: &KeyRange, limit: usize) -> Result<Page, StoreError> {
         self.table.read().range(range, Some(self.revision), limit)
     }

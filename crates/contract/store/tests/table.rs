@@ -1,4 +1,4 @@
-//! The versioned map beside a plain one: every revision of the window reads as it was, whatever was put, removed and forgotten.
+//! Compares the versioned map with a simple model at every retained revision.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ fn key(n: u64) -> Vec<u8> {
     format!("k{n:02}").into_bytes()
 }
 
-/// One commit: what becomes of which keys (a length of its new value, or nothing), and how far behind it is compacted after.
+/// One commit: each key's new value length (`None` deletes), and how many revisions to keep when
+/// compacting afterwards.
 type Step = (Vec<(u64, Option<usize>)>, Option<u64>);
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -24,7 +25,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..150)
 }
 
-/// The batch of these changes, and what it makes of `now`.
+/// Builds a batch from the changes and applies them to the model `now`.
 fn batch(changes: Vec<(u64, Option<usize>)>, now: &mut Shown, revision: u64) -> Batch {
     let mut batch = Batch::new();
     // One change a key: what a batch says twice of one key is the conformance suite's matter.

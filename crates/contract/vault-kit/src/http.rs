@@ -1,4 +1,4 @@
-//! As much of HTTP/1.1 as one request needs.
+//! A minimal HTTP/1.1 server that handles one request per connection.
 
 use std::io::{self, Read, Write};
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::Answer;
 
-/// Most bytes of a request.
+/// Maximum request size in bytes.
 const MOST: usize = 64 << 10;
 
 /// A request.

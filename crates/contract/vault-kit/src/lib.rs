@@ -1,5 +1,5 @@
-//! A stand-in for a Vault with a PKI mount, over HTTPS on loopback, as far as Prism asks: `POST /v1/MOUNT/sign/ROLE` and
-//! `GET /v1/MOUNT/issuer/NAME/json`, with a role as the guide has it. It can be away, hold another issuer, and answer as no Vault should.
+//! A fake Vault PKI server on loopback HTTPS. It serves `POST /v1/MOUNT/sign/ROLE` and `GET
+//! /v1/MOUNT/issuer/NAME/json`, and can simulate outages, issuer rotation and invalid responses.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -22,57 +22,57 @@ use serde_json::{Value, json};
 use crate::http::Asked;
 use crate::pki::Ca;
 
-/// The mount.
+/// Name of the PKI mount.
 pub const MOUNT: &str = "prism";
-/// Its role.
+/// Name of the signing role.
 pub const ROLE: &str = "prism-member";
 
-/// How it answers to be asked for a certificate.
+/// How the fake responds to signing requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Manner {
-    /// As Vault does.
+    /// Behaves like Vault.
     #[default]
     Well,
-    /// For a key of its own.
+    /// Certifies a different key.
     WrongKey,
-    /// With another name.
+    /// Uses different names.
     Named(Vec<String>),
-    /// With a DNS name beside.
+    /// Adds a DNS name.
     NamedBeside(String),
-    /// One that could sign others.
+    /// Issues a CA certificate.
     Authority,
-    /// For so many seconds more than it was asked.
+    /// Extends the requested lifetime by this many seconds.
     Longer(i64),
-    /// One that is over.
+    /// Issues an expired certificate.
     Over,
-    /// One that is not good yet.
+    /// Issues a certificate that is not yet valid.
     NotYet,
-    /// For servers of the web only.
+    /// Omits client authentication from the key usage.
     NoClient,
-    /// Signed by an authority that is none of the mount's, which it names as the issuer.
+    /// Signs with an unrelated CA and reports that CA as the issuer.
     WrongChain,
-    /// Signed by another, and the right one is named as the issuer.
+    /// Signs with an unrelated CA but reports the correct issuer.
     WrongSigner,
-    /// This status and these errors.
+    /// Returns this status and these errors.
     Refuse(u16, Vec<String>),
-    /// A body of so many bytes.
+    /// Returns a body of this many bytes.
     Giant(usize),
-    /// Sends on to another path of its own.
+    /// Redirects to another path on the same server.
     SendOn,
-    /// After so long.
+    /// Responds after this delay.
     Slow(Duration),
-    /// This text with status 200.
+    /// Returns this text with status 200.
     Says(String),
-    /// No HTTP at all.
+    /// Sends this text instead of an HTTP response.
     Raw(String),
 }
 
-/// What was signed.
+/// Record of an issued certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Noted {
-    /// The name.
+    /// URI subject alternative name.
     pub uri: String,
-    /// The issuer's number: 0 is the first.
+    /// Zero-based index of the issuer.
     pub by: usize,
 }
 
@@ -80,18 +80,18 @@ struct State {
     manner: Manner,
     token: String,
     namespace: Option<String>,
-    /// Longest life in seconds, as of the role.
+    /// The role's maximum TTL in seconds.
     most: i64,
-    /// How much earlier a certificate begins, in seconds.
+    /// Seconds by which certificates are backdated.
     earlier: i64,
     issuers: Vec<Ca>,
-    /// Which signs.
+    /// Index of the default issuer.
     default: usize,
     signed: Vec<Noted>,
     asked: Vec<String>,
 }
 
-/// The stand-in.
+/// A fake Vault server.
 pub struct StandIn {
     state: Arc<Mutex<State>>,
     tls: Arc<rustls::ServerConfig>,
@@ -113,10 +113,10 @@ fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
 }
 
 impl StandIn {
-    /// Starts one that takes this token.
+    /// Starts a server that accepts this token.
     ///
     /// # Panics
-    /// When loopback cannot be listened on.
+    /// If binding to loopback fails.
     pub fn start(token: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -163,43 +163,43 @@ impl StandIn {
         locked(&self.state)
     }
 
-    /// Where it is.
+    /// Returns the server's URL.
     pub fn url(&self) -> String {
         format!("https://{}", self.address)
     }
 
-    /// The authority behind its own certificate, PEM.
+    /// Returns the CA of the server's TLS certificate, as PEM.
     pub fn web(&self) -> &str {
         &self.web
     }
 
-    /// How it answers from now on.
+    /// Sets the behaviour for later requests.
     pub fn behave(&self, manner: Manner) {
         self.state().manner = manner;
     }
 
-    /// Which token it takes from now on.
+    /// Sets the accepted token.
     pub fn take(&self, token: &str) {
         token.clone_into(&mut self.state().token);
     }
 
-    /// In which namespace the mount is from now on.
+    /// Sets the mount's Vault namespace.
     pub fn within(&self, namespace: &str) {
         self.state().namespace = Some(namespace.to_owned());
     }
 
-    /// The role's longest life, and how much earlier a certificate begins, in seconds.
+    /// Sets the role's maximum TTL and backdating, in seconds.
     pub fn lives(&self, most: i64, earlier: i64) {
         let mut state = self.state();
         (state.most, state.earlier) = (most, earlier);
     }
 
-    /// What was signed so far.
+    /// Lists the certificates issued so far.
     pub fn signed(&self) -> Vec<Noted> {
         self.state().signed.clone()
     }
 
-    /// Every path that was asked for, with its method.
+    /// Lists the method and path of every request.
     pub fn asked(&self) -> Vec<String> {
         self.state().asked.clone()
     }
@@ -209,22 +209,22 @@ impl StandIn {
         self.state().issuers[issuer].pin()
     }
 
-    /// Makes another root, as `root/rotate` does: it signs nothing yet.
+    /// Creates a new root without making it the default, like `root/rotate`.
     pub fn rotate(&self) {
         let made = Ca::new("prism next", false);
         self.state().issuers.push(made);
     }
 
-    /// Signs with the last from now on, as after `root/replace`.
+    /// Makes the newest root the default, like `root/replace`.
     pub fn replace(&self) {
         let mut state = self.state();
         state.default = state.issuers.len() - 1;
     }
 
-    /// Nobody listens any more.
+    /// Stops listening.
     ///
     /// # Panics
-    /// When the thread has.
+    /// If the server thread panicked.
     pub fn away(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             stop.store(true, Ordering::Relaxed);
@@ -234,10 +234,10 @@ impl StandIn {
         }
     }
 
-    /// It listens again where it did.
+    /// Resumes listening on the same address.
     ///
     /// # Panics
-    /// When somebody else does.
+    /// If the address is in use.
     pub fn back(&mut self) {
         let listener = TcpListener::bind(self.address).unwrap();
         self.listen(listener);
@@ -268,7 +268,7 @@ fn serve(stream: TcpStream, tls: &Arc<rustls::ServerConfig>, state: &Mutex<State
     let _sent = http::send(&mut stream, &answer);
 }
 
-/// What is sent back.
+/// A response.
 enum Answer {
     Json(u16, Value),
     To(String),

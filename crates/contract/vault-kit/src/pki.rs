@@ -1,4 +1,5 @@
-//! Authorities and what they sign, with the marks of Vault's: no subject, and so a name that is critical; an RSA key above, by default.
+//! Issues test certificates that resemble Vault's: an empty subject, a critical subject alternative
+//! name and, by default, an RSA issuer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,14 +26,14 @@ pub(crate) struct Ca {
     key: KeyPair,
 }
 
-/// What is asked for.
+/// Parameters of a certificate to issue.
 pub(crate) struct Leaf {
     pub(crate) uri: String,
     pub(crate) seconds: i64,
     pub(crate) earlier: i64,
 }
 
-/// What is given, PEM.
+/// An issued certificate, as PEM.
 pub(crate) struct Made {
     pub(crate) certificate: String,
     pub(crate) issuer: String,
@@ -74,7 +75,7 @@ impl Ca {
     }
 }
 
-/// Vault's own certificate and key, for TLS, and the authority behind it, PEM.
+/// Returns the fake server's TLS configuration and its CA as PEM.
 pub(crate) fn web() -> (Arc<rustls::ServerConfig>, String) {
     let ca = Ca::new("web", false);
     let key = KeyPair::generate().unwrap();
@@ -99,7 +100,7 @@ pub(crate) fn web() -> (Arc<rustls::ServerConfig>, String) {
     (Arc::new(config), ca.pem())
 }
 
-/// Names as RFC 5280, section 4.2.1.6 has them.
+/// Encodes subject alternative names according to RFC 5280, section 4.2.1.6.
 fn names(uris: &[String], dns: Option<&str>) -> CustomExtension {
     let mut all = Vec::new();
     let uris = uris.iter().map(|uri| (0x86, uri.as_str()));

@@ -1,4 +1,4 @@
-//! The OpenAPI 3.1 document, made from the table of routes and the wire types' own schemas. Pure; the gateway serves it.
+//! Builds the OpenAPI 3.1 document from the route table and the API types' schemas.
 
 mod plain_types;
 mod requests;
@@ -10,7 +10,7 @@ use crate::{
     ROUTES, Reach, Route, submission,
 };
 
-/// The document.
+/// Builds the OpenAPI document.
 pub fn openapi(version: &str) -> Value {
     let mut defs = Definitions::new();
     let error = ErrorBody::schema(&mut defs);
@@ -30,7 +30,7 @@ pub fn openapi(version: &str) -> Value {
         "info": {
             "title": "Prism",
             "version": version,
-            "description": "Jobs, sweeps and sandboxes on machines you own.",
+            "description": "Run jobs, parameter sweeps and sandboxes on your own machines.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/"}],
@@ -40,7 +40,7 @@ pub fn openapi(version: &str) -> Value {
             "securitySchemes": {"token": {
                 "type": "http",
                 "scheme": "bearer",
-                "description": "pt_<id>_<secret><check>, from `POST /api/v1/tokens`",
+                "description": "A token of the form `pt_<id>_<secret><check>`, from `POST /api/v1/tokens`",
             }},
         },
     })
@@ -57,28 +57,34 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
     if route.changes() {
         parameters.push(json!({
             "name": "Idempotency-Key", "in": "header", "required": false,
-            "description": "any text of visible ASCII; the same key with the same request is carried out once",
+            "description": "A unique string of visible ASCII characters. Repeating a request with the same key applies it only once",
             "schema": {"type": "string", "minLength": 1, "maxLength": KEY_MAX, "pattern": "^[!-~]+$"},
         }));
     }
     let header = |name, doc| json!({"name": name, "in": "header", "required": false, "description": doc, "schema": {"type": "string"}});
     if route.op == Op::JobFile {
         parameters.extend([
-            header("Range", "one part, such as bytes=100-"),
-            header("If-Range", "the part only while it has this ETag"),
+            header("Range", "A single byte range, such as `bytes=100-`"),
+            header(
+                "If-Range",
+                "Apply `Range` only if the file still has this ETag",
+            ),
         ]);
     }
     if route.has_events() {
         parameters.push(header(
             "Last-Event-ID",
-            "the id of the last server-sent event that was seen",
+            "ID of the last server-sent event received",
         ));
     }
     if route.has_etag() || route.op == Op::JobFile {
-        parameters.push(header("If-Match", "only while it has this ETag; else 412"));
+        parameters.push(header(
+            "If-Match",
+            "Fail with 412 unless the resource has this ETag",
+        ));
         parameters.push(header(
             "If-None-Match",
-            "only unless it has this ETag; with *, only if it is not there",
+            "Proceed only if the resource does not have this ETag or, with `*`, does not exist",
         ));
     }
     let mut operation = json!({
@@ -129,39 +135,39 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             .or_insert_with(server_sent_event);
     }
     if route.has_etag() && route.method != Method::Delete {
-        success["headers"] =
-            json!({"ETag": {"description": "for If-Match", "schema": {"type": "string"}}});
+        success["headers"] = json!({"ETag": {"description": "Resource version, for use with `If-Match`", "schema": {"type": "string"}}});
     }
     if !media.is_empty() {
         success["content"] = Value::Object(media);
     }
     let mut all = Map::new();
     if route.op == Op::Health {
-        let not_ready = json!({"description": "not ready", "content": success["content"]});
+        let not_ready =
+            json!({"description": "The server is not ready", "content": success["content"]});
         all.insert("503".to_owned(), not_ready);
     }
     all.insert(route.success.to_string(), success.clone());
     if route.op == Op::JobFile {
         all.insert(
             "206".to_owned(),
-            json!({"description": "the part that Range names", "content": success["content"]}),
+            json!({"description": "The requested byte range", "content": success["content"]}),
         );
     }
     if matches!(route.op, Op::JobFile | Op::FileGet) {
         all.insert(
             "304".to_owned(),
-            json!({"description": "it still has the ETag of If-None-Match"}),
+            json!({"description": "The file still matches `If-None-Match`"}),
         );
     }
     if route.has_events() && route.op != Op::EventList {
         all.insert(
             "204".to_owned(),
-            json!({"description": "Last-Event-ID is that of its end"}),
+            json!({"description": "The stream ended at `Last-Event-ID`"}),
         );
     }
     all.insert(
         "default".to_owned(),
-        json!({"description": "an error", "content": {"application/json": {"schema": error}}}),
+        json!({"description": "The request failed", "content": {"application/json": {"schema": error}}}),
     );
     Value::Object(all)
 }
@@ -225,7 +231,7 @@ fn content(payload: &Payload, defs: &mut Definitions) -> Option<Value> {
 }
 
 impl Route {
-    /// The row of an operation.
+    /// Returns the route of an operation.
     pub fn of(op: Op) -> &'static Self {
         ROUTES.iter().find(|r| r.op == op).unwrap_or(&ROUTES[0])
     }
@@ -237,7 +243,7 @@ impl std::fmt::Display for Method {
     }
 }
 
-/// Tools take the schema of such a stream for that of each event.
+/// Describes a single event, because tools apply an event stream's schema to each event.
 fn server_sent_event() -> Value {
     let text = json!({"type": "string"});
     json!({"schema": {"type": "object", "properties": {"id": text, "event": text, "data": text}}})

@@ -1,14 +1,15 @@
-//! Says what a schema says in the way that generators of clients understand.
+//! Rewrites schemas into equivalent forms that client generators handle correctly.
 
 use serde_json::{Value, json};
 
-/// The keywords that belong to one type of several.
+/// Keywords that apply to only one type in a union.
 const OWN: [(&str, &[&str]); 2] = [
     ("array", &["items", "minItems", "maxItems"]),
     ("object", &["properties", "required"]),
 ];
 
-/// Numbers get their width, which is 32 bits unless said, and a list of types becomes `oneOf`.
+/// Adds 64-bit formats to numbers, since generators assume 32 bits, and turns type lists into
+/// `oneOf`.
 pub(super) fn rewrite(schema: &mut Value) {
     let Value::Object(keywords) = schema else {
         return;
@@ -57,8 +58,8 @@ pub(super) fn rewrite(schema: &mut Value) {
     }
 }
 
-/// Python's generated class for a `oneOf` takes a dict, stays empty, and is sent as null. Of one that names all six types openapi-generator
-/// makes a plain value instead; so the others are added, in a form that nothing matches.
+/// Pads a `oneOf` with unmatchable variants until it lists all six types, so that openapi-generator
+/// uses a plain value. Its Python wrapper class would otherwise accept a dict and send null.
 fn name_all_types(each: &mut Vec<Value>) {
     for kind in ["array", "boolean", "integer", "number", "object", "string"] {
         if each.iter().all(|one| one["type"] != kind) {

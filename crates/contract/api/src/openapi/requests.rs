@@ -1,11 +1,11 @@
-//! What the types of requests do not say of themselves: limits, and an example that a server takes.
+//! Adds limits and valid examples to the request schemas.
 
 use serde_json::{Value, json};
 
 use crate::schema::scalar;
 use crate::{Definitions, Op};
 
-/// Nobody has its key.
+/// An example request whose private key was discarded.
 const CERTIFICATE_REQUEST: &str = "\
 -----BEGIN CERTIFICATE REQUEST-----
 MIHNMHQCAQAwEjEQMA4GA1UEAwwHZXhhbXBsZTBZMBMGByqGSM49AgEGCCqGSM49
@@ -16,7 +16,7 @@ k2D5z/7XupLVAM9OJ6SFXA==
 -----END CERTIFICATE REQUEST-----
 ";
 
-/// Where a number may stand for a text.
+/// String fields that also accept a number.
 const SCALARS: &[(&str, &[&str])] = &[
     ("CaIssue", &["expires_in"]),
     ("DrainBody", &["deadline"]),
@@ -45,7 +45,11 @@ pub(super) fn refine(defs: &mut Definitions) {
     for (name, fields) in SCALARS {
         for field in *fields {
             change(name, field, &|schema| {
-                *schema = scalar(schema["description"].as_str().unwrap_or("a text or number"))
+                *schema = scalar(
+                    schema["description"]
+                        .as_str()
+                        .unwrap_or("A string or number"),
+                )
             });
         }
     }

@@ -1,4 +1,4 @@
-//! The rows about tokens, namespaces and certificates.
+//! Routes for tokens, namespaces and certificates.
 
 use prism_types::{Noun, Verb};
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 pub(super) const ROUTES: &[Route] = &[
-    post(Op::TokenCreate, "/api/v1/tokens", Noun::Tokens, "make a token")
+    post(Op::TokenCreate, "/api/v1/tokens", Noun::Tokens, "Create a token")
         .role(Role::Admin)
         .takes(json::<TokenCreate>())
         .created()
@@ -19,7 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::TokenList,
         "/api/v1/tokens",
         Noun::Tokens,
-        "tokens, oldest first, without their secrets",
+        "List tokens, oldest first, without their secrets",
     )
     .role(Role::Admin)
     .query(&[LIMIT, CURSOR])
@@ -29,19 +29,19 @@ pub(super) const ROUTES: &[Route] = &[
         Op::TokenRevoke,
         "/api/v1/tokens/{id}",
         Noun::Tokens,
-        "revoke a token",
+        "Revoke a token",
     )
     .query(&[param(
         "made",
         ParamKind::Choice(&["revoke", "keep"]),
-        "what becomes of the tokens and join tokens that were made with it; `revoke` unless said, `keep` for a server's own token",
+        "Whether to also revoke the tokens and join tokens that this token created. Default: `revoke`, or `keep` for a server's own token",
     )])
     .role(Role::Admin),
     get(
         Op::NamespaceList,
         "/api/v1/namespaces",
         Noun::Namespaces,
-        "namespaces by name, with quota and usage",
+        "List namespaces with their quotas and usage, sorted by name",
     )
     .query(&[LIMIT, CURSOR])
     .answers(json::<Page<NamespaceView>>()),
@@ -49,7 +49,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::NamespaceGet,
         "/api/v1/namespaces/{name}",
         Noun::Namespaces,
-        "a namespace with its quota and what of it is in use",
+        "Get a namespace with its quota and usage",
     )
     .answers(json::<NamespaceView>()),
     row(
@@ -57,16 +57,16 @@ pub(super) const ROUTES: &[Route] = &[
         Op::NamespacePut,
         "/api/v1/namespaces/{name}",
         Noun::Namespaces,
-        "make a namespace, or replace its quota",
+        "Create a namespace or replace its quota",
     )
     .role(Role::Admin)
     .everywhere()
     .query(&[param(
         "new",
         ParamKind::Flag,
-        "`true`: only if there is none of that name; `false`: only if there is one",
-    ), param("merge", ParamKind::Flag, "what the body leaves out or has as null stays as it is"),
-        param("unlimited", ParamKind::Choices(&["cpu", "memory", "disk", "instances", "sandboxes"]), "with `merge`: limits to take away")])
+        "`true` only creates a new namespace; `false` only updates an existing one",
+    ), param("merge", ParamKind::Flag, "Leave omitted and null fields unchanged"),
+        param("unlimited", ParamKind::Choices(&["cpu", "memory", "disk", "instances", "sandboxes"]), "With `merge`, the limits to remove")])
     .takes(json::<Quota>())
     .optional()
     .answers(json::<NamespaceView>()),
@@ -74,7 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::NamespaceRetention,
         "/api/v1/namespaces/{name}/retention",
         Noun::Namespaces,
-        "change what a namespace keeps of finished work",
+        "Change a namespace's retention policy",
     )
     .role(Role::Admin)
     .everywhere()
@@ -85,7 +85,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::NamespaceRemove,
         "/api/v1/namespaces/{name}",
         Noun::Namespaces,
-        "remove a namespace in which nothing lives, with its finished jobs and snapshots",
+        "Delete a namespace that has no active work, including its finished jobs and snapshots",
     )
     .role(Role::Admin)
     .everywhere(),
@@ -93,7 +93,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::CaGet,
         "/api/v1/ca",
         Noun::Members,
-        "who belongs to the cluster, and who is kept out",
+        "Get the certificate authority, cluster members and deny list",
     )
     .role(Role::Admin)
     .answers(json::<CaView>()),
@@ -101,7 +101,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::CaDeny,
         "/api/v1/ca/deny",
         Noun::Members,
-        "keep a node or a certificate out, and close its connections",
+        "Block a node or certificate and close its connections",
     )
     .verb(Verb::Change)
     .role(Role::Admin)
@@ -111,7 +111,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::CaAllow,
         "/api/v1/ca/allow",
         Noun::Members,
-        "let a node or a certificate come again",
+        "Unblock a node or certificate",
     )
     .verb(Verb::Change)
     .role(Role::Admin)
@@ -121,7 +121,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::CaIssue,
         "/api/v1/ca/certificates",
         Noun::Tokens,
-        "make a client certificate, which stands for a new token",
+        "Issue a client certificate backed by a new token",
     )
     .role(Role::Admin)
     .takes(json::<CaIssue>())
@@ -131,7 +131,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::CaRotate,
         "/api/v1/ca/rotate",
         Noun::Members,
-        "change the root of the cluster, or end such a change",
+        "Start or finish a rotation of the root certificate",
     )
     .verb(Verb::Change)
     .role(Role::Admin)
@@ -142,7 +142,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JoinTokenCreate,
         "/api/v1/join-tokens",
         Noun::JoinTokens,
-        "make a token with which machines join as workers",
+        "Create a join token for new nodes",
     )
     .role(Role::Admin)
     .takes(json::<JoinTokenCreate>())
@@ -152,7 +152,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JoinTokenList,
         "/api/v1/join-tokens",
         Noun::JoinTokens,
-        "join tokens, oldest first, without their secrets",
+        "List join tokens, oldest first, without their secrets",
     )
     .role(Role::Admin)
     .query(&[LIMIT, CURSOR])
@@ -162,7 +162,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JoinTokenRevoke,
         "/api/v1/join-tokens/{id}",
         Noun::JoinTokens,
-        "revoke a join token",
+        "Revoke a join token",
     )
     .role(Role::Admin),
 ];

@@ -1,4 +1,4 @@
-//! The rows about the server, its peers, keys and backups.
+//! Routes for server status, peers, gossip keys and backups.
 
 use prism_types::{Noun, Verb};
 
@@ -14,26 +14,36 @@ pub(super) const ROUTES: &[Route] = &[
         Op::Health,
         "/health",
         Noun::Server,
-        "whether the server lives and is ready; 503 when it is not ready",
+        "Check the server's liveness and readiness",
     )
     .open()
     .query(&[param(
         "always",
         ParamKind::Flag,
-        "answer 200 even when it is not ready",
+        "Return 200 even if the server is not ready",
     )])
     .answers(json::<HealthView>()),
-    get(Op::Metrics, "/metrics", Noun::Server, "figures for Prometheus")
-        .open()
-        .answers(Payload::Text("text/plain")),
-    get(Op::OpenApi, "/openapi.json", Noun::Server, "this document")
-        .open()
-        .answers(Payload::AnyJson),
+    get(
+        Op::Metrics,
+        "/metrics",
+        Noun::Server,
+        "Get Prometheus metrics",
+    )
+    .open()
+    .answers(Payload::Text("text/plain")),
+    get(
+        Op::OpenApi,
+        "/openapi.json",
+        Noun::Server,
+        "Get the OpenAPI document",
+    )
+    .open()
+    .answers(Payload::AnyJson),
     get(
         Op::OpenApiVersioned,
         "/api/v1/openapi.json",
         Noun::Server,
-        "this document",
+        "Get the OpenAPI document",
     )
     .open()
     .answers(Payload::AnyJson),
@@ -41,14 +51,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ClusterGet,
         "/api/v1/cluster",
         Noun::Cluster,
-        "the cluster in one answer",
+        "Get a summary of the cluster",
     )
     .answers(json::<ClusterInfo>()),
     get(
         Op::ClusterMembers,
         "/api/v1/cluster/members",
         Noun::Cluster,
-        "its servers",
+        "List the cluster's servers",
     )
     .query(LIST)
     .answers(json::<Page<MemberView>>()),
@@ -56,7 +66,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::PeerList,
         "/api/v1/cluster/peers",
         Noun::Cluster,
-        "its servers, as the configuration of its state has them",
+        "List the servers with their replication status",
     )
     .query(LIST)
     .answers(json::<Page<PeerView>>()),
@@ -65,14 +75,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::PeerRemove,
         "/api/v1/cluster/peers/{id}",
         Noun::Cluster,
-        "take a server out of the cluster for good, by id, name or number",
+        "Permanently remove a server by ID, name or peer number",
     )
     .role(Role::Admin),
     get(
         Op::KeyList,
         "/api/v1/cluster/keys",
         Noun::Cluster,
-        "the names of the keys that the servers' gossip is sealed with, and which server has which",
+        "List the gossip encryption keys and the servers that have them",
     )
     .role(Role::Admin)
     .everywhere()
@@ -81,7 +91,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::KeyInstall,
         "/api/v1/cluster/keys",
         Noun::Cluster,
-        "give all servers another key for gossip, which seals nothing yet",
+        "Install a gossip key on all servers without making it primary",
     )
     .role(Role::Admin)
     .takes(json::<GossipKeyInstall>())
@@ -91,7 +101,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::KeyUse,
         "/api/v1/cluster/keys/{id}/use",
         Noun::Cluster,
-        "let all servers seal their gossip with a key that all have",
+        "Make an installed gossip key primary on all servers",
     )
     .role(Role::Admin)
     .answers(json::<GossipKeysView>()),
@@ -100,21 +110,21 @@ pub(super) const ROUTES: &[Route] = &[
         Op::KeyRemove,
         "/api/v1/cluster/keys/{id}",
         Noun::Cluster,
-        "let all servers forget a key for gossip that none seals with",
+        "Remove a non-primary gossip key from all servers",
     )
     .role(Role::Admin),
     get(
         Op::ClusterResources,
         "/api/v1/cluster/resources",
         Noun::Cluster,
-        "what the nodes have and what is given away",
+        "Get the cluster's capacity and allocated resources",
     )
     .answers(json::<ClusterResources>()),
     post(
         Op::ClusterBackup,
         "/api/v1/cluster/backup",
         Noun::Cluster,
-        "a copy of the cluster's state at one revision, as a file",
+        "Download a consistent backup of the cluster state",
     )
     .verb(Verb::Read)
     .role(Role::Admin)
@@ -123,13 +133,13 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ClusterRestore,
         "/api/v1/cluster/restore",
         Noun::Cluster,
-        "restore a backup into this cluster, which is new and has nothing in it; the file as a whole, or piece by piece",
+        "Restore a backup into a new, empty cluster, in one request or in chunks",
     )
     .role(Role::Admin)
     .large()
     .query(&[
         OFFSET,
-        param("more", ParamKind::Flag, "another piece of the file follows"),
+        param("more", ParamKind::Flag, "More chunks follow this one"),
     ])
     .takes(Payload::Raw)
     .answers(json::<RestoreView>()),

@@ -1,4 +1,4 @@
-//! The rows about contents, outputs, secrets, volumes and images.
+//! Routes for uploads, outputs, secrets, volumes and images.
 
 use prism_types::Noun;
 
@@ -9,18 +9,14 @@ use crate::{
     SecretView, TaskFiles, VolumeCreate, VolumeView,
 };
 
-const TASK: Param = param(
-    "task",
-    ParamKind::Integer(u32::MAX as u64),
-    "index of one task",
-);
+const TASK: Param = param("task", ParamKind::Integer(u32::MAX as u64), "Task index");
 
 pub(super) const ROUTES: &[Route] = &[
     post(
         Op::ImageLoad,
         "/api/v1/images",
         Noun::Images,
-        "load an image from the file system of a node's host",
+        "Load an image from a node's file system",
     )
     .role(Role::Operator)
     .takes(json::<ImageLoad>())
@@ -30,7 +26,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ImageList,
         "/api/v1/images",
         Noun::Images,
-        "images on the nodes that are connected",
+        "List the images on connected nodes",
     )
     .query(&[LIMIT, CURSOR])
     .answers(json::<Page<ImageView>>()),
@@ -39,7 +35,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ContentMissing,
         "/api/v1/contents/missing",
         Noun::Jobs,
-        "which of these contents are to be uploaded",
+        "Find out which file contents need uploading",
     )
     .query(&[WITHIN])
     .takes(json::<ContentsOffer>())
@@ -49,7 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ContentWrite,
         "/api/v1/contents",
         Noun::Jobs,
-        "upload a line of JSON, [{sha256, size, offset, length}], then those bytes",
+        "Upload file contents: one JSON line, `[{sha256, size, offset, length}]`, followed by the bytes",
     )
     .query(&[WITHIN])
     .large()
@@ -59,7 +55,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobFiles,
         "/api/v1/jobs/{id}/files",
         Noun::Jobs,
-        "the outputs of its tasks that are over",
+        "List the output files of a job's finished tasks",
     )
     .query(&[WITHIN, LIMIT, CURSOR, TASK])
     .answers(json::<Page<TaskFiles>>()),
@@ -68,12 +64,12 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobFile,
         "/api/v1/jobs/{id}/file",
         Noun::Jobs,
-        "one of them, of task 0 unless said; with `Range`, a part of it",
+        "Download an output file, by default from task 0",
     )
     .query(&[
         WITHIN,
         TASK,
-        param("path", ParamKind::Text, "as it is listed"),
+        param("path", ParamKind::Text, "File path, as shown in the list of outputs"),
     ])
     .answers(Payload::Raw),
     row(
@@ -81,7 +77,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SecretList,
         "/api/v1/secrets",
         Noun::Secrets,
-        "secrets, without their values",
+        "List secrets without their values",
     )
     .query(&[LIMIT, CURSOR, NAMESPACE])
     .answers(json::<Page<SecretView>>()),
@@ -90,7 +86,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SecretGet,
         "/api/v1/secrets/{name}",
         Noun::Secrets,
-        "when a secret was set",
+        "Get a secret's metadata",
     )
     .answers(json::<SecretView>()),
     row(
@@ -98,7 +94,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SecretSet,
         "/api/v1/secrets/{name}",
         Noun::Secrets,
-        "set a secret to the bytes of the body",
+        "Set a secret to the request body",
     )
     .takes(Payload::Raw)
     .answers(json::<SecretView>()),
@@ -107,14 +103,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SecretRemove,
         "/api/v1/secrets/{name}",
         Noun::Secrets,
-        "remove a secret",
+        "Delete a secret",
     ),
     row(
         Method::Get,
         Op::VolumeList,
         "/api/v1/volumes",
         Noun::Volumes,
-        "managed volumes, and the folders that nodes offer",
+        "List managed volumes and the directories that nodes offer",
     )
     .query(&[LIMIT, CURSOR, NAMESPACE])
     .answers(json::<Page<VolumeView>>()),
@@ -123,7 +119,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeGet,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "a managed volume",
+        "Get a managed volume",
     )
     .answers(json::<VolumeView>()),
     row(
@@ -131,7 +127,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumePut,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "make a managed volume, or give it another size",
+        "Create or resize a managed volume",
     )
     .takes(json::<VolumeCreate>())
     .answers(json::<VolumeView>()),
@@ -140,14 +136,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeRemove,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "remove a managed volume with its files",
+        "Delete a managed volume and its files",
     ),
     row(
         Method::Post,
         Op::ImagePull,
         "/api/v1/pulls",
         Noun::Images,
-        "get what a name means at its registry now; answers when the nodes have it",
+        "Pull an image from its registry and wait until the nodes have it",
     )
     .role(Role::Operator)
     .takes(json::<ImagePull>())
@@ -157,7 +153,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::PullList,
         "/api/v1/pulls",
         Noun::Images,
-        "how far the nodes are with the images that they are getting",
+        "List image pulls in progress",
     )
     .query(&[LIMIT, CURSOR])
     .answers(json::<Page<PullView>>()),
@@ -166,7 +162,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ImageGet,
         "/api/v1/images/{name}",
         Noun::Images,
-        "a name with the digest that it means now, and the nodes that it is loaded on",
+        "Get an image's current digest and the nodes that have it",
     )
     .role(Role::Submitter)
     .answers(json::<ImageView>()),
@@ -175,7 +171,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ImageRemove,
         "/api/v1/images/{name}",
         Noun::Images,
-        "remove an image from the nodes that are connected",
+        "Remove an image from connected nodes",
     )
     .role(Role::Operator),
 ];

@@ -1,4 +1,4 @@
-//! The rows about what has happened, and why.
+//! Routes for events and explanations.
 
 use prism_types::Noun;
 
@@ -14,29 +14,29 @@ pub(super) const ROUTES: &[Route] = &[
         Op::EventList,
         "/api/v1/events",
         Noun::Events,
-        "what happened, oldest first",
+        "List events, oldest first",
     )
     .query(&[
         param(
             "since",
             ParamKind::Integer(u64::MAX),
-            "only events after this number",
+            "Only events after this sequence number",
         ),
         LIMIT,
         CURSOR,
-        param("subject", ParamKind::Text, "only events about this id, or about what has this name now"),
+        param("subject", ParamKind::Text, "Filter by resource ID or current resource name"),
         param(
             "kind",
             ParamKind::Texts,
-            "only events of this kind, such as `job.completed`, or of this family, such as `job`; `audit` for administrators",
+            "Filter by kind, such as `job.completed`, or family, such as `job`. `audit` requires an administrator",
         ),
         NAMESPACE,
         param(
             "follow",
             ParamKind::Flag,
-            "server-sent events, the number as id; `Last-Event-ID` counts above `since`",
+            "Stream server-sent events with sequence numbers as IDs. `Last-Event-ID` overrides `since`",
         ),
-        param("names", ParamKind::Choice(&["kind", "none", "both"]), "server-sent events are named by their kind, come without a name, or once in each way; `both` for an EventSource, else `kind`"),
+        param("names", ParamKind::Choice(&["kind", "none", "both"]), "Name server-sent events by kind, leave them unnamed, or send both forms. Default: `both` for an `EventSource`, otherwise `kind`"),
         ORDER, CREATED_AFTER, CREATED_BEFORE, LAST_EVENT, ACCESS_TOKEN,
     ])
     .answers(json::<crate::EventPage>())
@@ -45,7 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::EventVerify,
         "/api/v1/events/verify",
         Noun::Events,
-        "look through the stored events, and whether any audit event was altered or taken out",
+        "Verify that no stored audit event was altered or removed",
     )
     .role(Role::Admin)
     .everywhere()
@@ -54,7 +54,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::Explain,
         "/api/v1/explain/{id}",
         Noun::Explain,
-        "why a job, task (JOB.INDEX), sandbox or node is as it is",
+        "Explain the state of a job, task (`JOB.INDEX`), sandbox or node",
     )
     .answers(json::<ExplainView>()),
 ];

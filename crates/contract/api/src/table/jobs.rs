@@ -1,4 +1,4 @@
-//! The rows about jobs.
+//! Routes for jobs.
 
 use prism_types::Noun;
 
@@ -10,7 +10,7 @@ use crate::row::{
 use crate::{JobView, Page, Role, TaskView};
 
 pub(super) const ROUTES: &[Route] = &[
-    post(Op::JobSubmit, "/api/v1/jobs", Noun::Jobs, "submit a job")
+    post(Op::JobSubmit, "/api/v1/jobs", Noun::Jobs, "Submit a job")
         .query(&[FIT, INTO])
         .large()
         .takes(Payload::Spec("job"))
@@ -20,7 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobList,
         "/api/v1/jobs",
         Noun::Jobs,
-        "jobs and sweeps, newest first",
+        "List jobs and sweeps, newest first",
     )
     .query(LIST_JOBS)
     .answers(json::<Page<JobView>>()),
@@ -28,14 +28,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobGet,
         "/api/v1/jobs/{id}",
         Noun::Jobs,
-        "a job, by id, or the newest of a name",
+        "Get a job by ID, or the newest job with a name",
     )
     .query(&[
         WITHIN,
         param(
             "hold",
             ParamKind::Integer(3_600),
-            "seconds for which it is not removed by rule: for who waits for several",
+            "Protect the job from retention cleanup for this many seconds, for example while waiting for other jobs",
         ),
         WAIT,
     ])
@@ -44,7 +44,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobTasks,
         "/api/v1/jobs/{id}/tasks",
         Noun::Jobs,
-        "its tasks, by index",
+        "List a job's tasks in index order",
     )
     .query(&[WITHIN, LIMIT, CURSOR, TASK_STATE])
     .answers(json::<Page<TaskView>>()),
@@ -52,7 +52,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobResults,
         "/api/v1/jobs/{id}/results",
         Noun::Jobs,
-        "its recorded results, by index: one line each, and one array with `format=json`",
+        "Get a job's results in index order, one per line or as an array with `format=json`",
     )
     .query(&[
         WITHIN,
@@ -61,12 +61,12 @@ pub(super) const ROUTES: &[Route] = &[
         param(
             "format",
             ParamKind::Choice(&["ndjson", "json", "sse"]),
-            "lines, one array, or server-sent events; counts above Accept",
+            "JSON lines, a JSON array or server-sent events. Overrides `Accept`",
         ),
         param(
             "from",
             ParamKind::Integer(u32::MAX as u64),
-            "only tasks from this index on",
+            "First task index to return",
         ),
         LAST_EVENT,
         ACCESS_TOKEN,
@@ -77,7 +77,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobSubmissionGet,
         "/api/v1/jobs/{id}/submission",
         Noun::Jobs,
-        "the body that submits a job again, with all its tasks and files",
+        "Get a request body that resubmits the job, including all tasks and files",
     )
     .role(Role::Submitter)
     .answers(Payload::Spec("job")),
@@ -85,19 +85,19 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobLogs,
         "/api/v1/jobs/{id}/logs",
         Noun::Jobs,
-        "the output of a task",
+        "Get a task's logs",
     )
     .query(&[
         WITHIN,
         param(
             "task",
             ParamKind::Integer(u32::MAX as u64),
-            "index of the task; 0 unless said",
+            "Task index. Default: 0",
         ),
         param(
             "attempt",
             ParamKind::Integer(u32::MAX as u64),
-            "which attempt, from 1; the last unless said",
+            "Attempt number, starting at 1. Default: the latest",
         ),
         STREAM,
         OFFSET,
@@ -111,7 +111,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobCancel,
         "/api/v1/jobs/{id}/cancel",
         Noun::Jobs,
-        "end it, or some of its tasks",
+        "Cancel a job or some of its tasks",
     )
     .query(&[WITHIN, TASKS, INDEXES])
     .answers(json::<JobView>()),
@@ -119,7 +119,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobRetry,
         "/api/v1/jobs/{id}/retry",
         Noun::Jobs,
-        "run its failed and cancelled tasks again",
+        "Retry a job's failed and cancelled tasks",
     )
     .query(&[
         WITHIN,
@@ -128,26 +128,26 @@ pub(super) const ROUTES: &[Route] = &[
         param(
             "cpu",
             ParamKind::Text,
-            "for a job that is over: another `resources.cpu`",
+            "New `resources.cpu` for a finished job",
         ),
-        param("memory", ParamKind::Text, "likewise, `resources.memory`"),
-        param("disk", ParamKind::Text, "likewise, `resources.disk`"),
+        param("memory", ParamKind::Text, "New `resources.memory` for a finished job"),
+        param("disk", ParamKind::Text, "New `resources.disk` for a finished job"),
         param(
             "timeout",
             ParamKind::Text,
-            "likewise, `timeout`; `none` for no limit",
+            "New `timeout` for a finished job; `none` for no limit",
         ),
         param(
             "concurrency",
             ParamKind::Text,
-            "likewise, `concurrency`; `none` for no limit",
+            "New `concurrency` for a finished job; `none` for no limit",
         ),
-        param("retries", ParamKind::Text, "likewise, `retries`"),
-        param("priority", ParamKind::Text, "likewise, `priority`"),
+        param("retries", ParamKind::Text, "New `retries` for a finished job"),
+        param("priority", ParamKind::Text, "New `priority` for a finished job"),
         param(
             "label",
             ParamKind::Texts,
-            "likewise, KEY=VALUE of a label that it has",
+            "New value for an existing label of a finished job, as `KEY=VALUE`",
         ),
     ])
     .answers(json::<JobView>()),
@@ -155,14 +155,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobPause,
         "/api/v1/jobs/{id}/pause",
         Noun::Jobs,
-        "place nothing new of it; what runs goes on",
+        "Pause scheduling; running tasks continue",
     )
     .answers(json::<JobView>()),
     post(
         Op::JobResume,
         "/api/v1/jobs/{id}/resume",
         Noun::Jobs,
-        "go on after a pause",
+        "Resume scheduling after a pause",
     )
     .answers(json::<JobView>()),
     row(
@@ -170,7 +170,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::JobRemove,
         "/api/v1/jobs/{id}",
         Noun::Jobs,
-        "remove one that is over, with its results and output",
+        "Delete a finished job or sweep with its results and logs",
     )
     .answers(json::<JobView>()),
 ];

@@ -1,4 +1,4 @@
-//! The rows about nodes.
+//! Routes for nodes.
 
 use prism_types::Noun;
 
@@ -7,46 +7,68 @@ use crate::row::{CURSOR, LIMIT, NAMESPACE, get, param, post, row};
 use crate::{DrainBody, LabelsBody, NodeHealth, NodeResources, NodeView, Page, Role};
 
 pub(super) const ROUTES: &[Route] = &[
-    get(Op::NodeList, "/api/v1/nodes", Noun::Nodes, "nodes, by name")
-        .query(&[LIMIT, CURSOR, crate::row::LABEL, NAMESPACE, param("state", ParamKind::Choices(&["HEALTHY", "SUSPECT", "OFFLINE"]), "only those in one of these states")])
-        .answers(json::<Page<NodeView>>()),
+    get(
+        Op::NodeList,
+        "/api/v1/nodes",
+        Noun::Nodes,
+        "List nodes, sorted by name",
+    )
+    .query(&[
+        LIMIT,
+        CURSOR,
+        crate::row::LABEL,
+        NAMESPACE,
+        param(
+            "state",
+            ParamKind::Choices(&["HEALTHY", "SUSPECT", "OFFLINE"]),
+            "Filter by state",
+        ),
+    ])
+    .answers(json::<Page<NodeView>>()),
     get(
         Op::NodeGet,
         "/api/v1/nodes/{id}",
         Noun::Nodes,
-        "a node, by id or name",
+        "Get a node by ID or name",
     )
     .answers(json::<NodeView>()),
     get(
         Op::NodeResources,
         "/api/v1/nodes/{id}/resources",
         Noun::Nodes,
-        "what a node has and what is given away",
+        "Get a node's capacity and allocated resources",
     )
     .answers(json::<NodeResources>()),
     get(
         Op::NodeHealth,
         "/api/v1/nodes/{id}/health",
         Noun::Nodes,
-        "whether a node can take work, and why not",
+        "Check whether a node can accept work",
     )
     .answers(json::<NodeHealth>()),
     post(
         Op::NodeDrain,
         "/api/v1/nodes/{id}/drain",
         Noun::Nodes,
-        "empty a node: nothing new comes, what runs may go on for a while, then it is run elsewhere",
+        "Drain a node: stop scheduling on it, and reschedule tasks still running at the deadline",
     )
     .role(Role::Operator)
     .takes(json::<DrainBody>())
     .answers(json::<NodeView>()),
-    post(Op::NodeLabel, "/api/v1/nodes/{id}/labels", Noun::Nodes, "change the labels of a node that has joined")
-.role(Role::Operator).takes(json::<LabelsBody>()).answers(json::<NodeView>()),
-post(
+    post(
+        Op::NodeLabel,
+        "/api/v1/nodes/{id}/labels",
+        Noun::Nodes,
+        "Change a joined node's labels",
+    )
+    .role(Role::Operator)
+    .takes(json::<LabelsBody>())
+    .answers(json::<NodeView>()),
+    post(
         Op::NodeCordon,
         "/api/v1/nodes/{id}/cordon",
         Noun::Nodes,
-        "place nothing new on a node",
+        "Stop scheduling new work on a node",
     )
     .role(Role::Operator)
     .answers(json::<NodeView>()),
@@ -54,7 +76,7 @@ post(
         Op::NodeUncordon,
         "/api/v1/nodes/{id}/uncordon",
         Noun::Nodes,
-        "place work on a node again",
+        "Resume scheduling on a node",
     )
     .role(Role::Operator)
     .answers(json::<NodeView>()),
@@ -63,7 +85,7 @@ post(
         Op::NodeRemove,
         "/api/v1/nodes/{id}",
         Noun::Nodes,
-        "forget a node that has no work, and keep it out if it had joined",
+        "Remove an idle node and revoke its membership",
     )
     .role(Role::Admin),
 ];

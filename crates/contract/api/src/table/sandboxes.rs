@@ -1,4 +1,4 @@
-//! The rows about sandboxes.
+//! Routes for sandboxes.
 
 use prism_types::{Noun, Verb};
 
@@ -17,7 +17,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxCreate,
         "/api/v1/sandboxes",
         Noun::Sandboxes,
-        "make a sandbox; answers when it runs or has failed, or after 10 s with what it waits for",
+        "Create a sandbox and wait up to 10 seconds for it to start or fail",
     )
     .query(&[
         crate::row::FIT,
@@ -25,7 +25,7 @@ pub(super) const ROUTES: &[Route] = &[
         param(
             "wait",
             ParamKind::Flag,
-            "`false` answers as soon as it is accepted",
+            "`false` returns as soon as the request is accepted",
         ),
     ])
     .takes(Payload::Spec("sandbox"))
@@ -36,7 +36,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxList,
         "/api/v1/sandboxes",
         Noun::Sandboxes,
-        "sandboxes, newest first",
+        "List sandboxes, newest first",
     )
     .query(&[
         LIMIT,
@@ -47,30 +47,30 @@ pub(super) const ROUTES: &[Route] = &[
         ORDER,
         CREATED_AFTER,
         CREATED_BEFORE,
-        param("name", ParamKind::Text, "only those with this name"),
+        param("name", ParamKind::Text, "Filter by name"),
         param(
             "state",
             ParamKind::Choices(&[
                 "PENDING", "STARTING", "RUNNING", "STOPPING", "STOPPED", "FAILED",
             ]),
-            "only those in one of these states",
+            "Filter by state",
         ),
-        param("all", ParamKind::Flag, "those that are over as well"),
-        param("kept", ParamKind::Flag, "all whose files are kept as well"),
+        param("all", ParamKind::Flag, "Include finished sandboxes"),
+        param("kept", ParamKind::Flag, "Include all sandboxes whose files are retained"),
     ])
     .answers(json::<Page<SandboxView>>()),
     get(
         Op::SandboxGet,
         "/api/v1/sandboxes/{id}",
         Noun::Sandboxes,
-        "a sandbox, by id or name",
+        "Get a sandbox by ID or name",
     )
     .query(&[
         WITHIN,
         param(
             "wait",
             ParamKind::Duration(600),
-            "answer when it runs or is over, or as it is after this time",
+            "Wait up to this long for the sandbox to start or finish, then return its current state",
         ),
     ])
     .answers(json::<SandboxView>()),
@@ -79,14 +79,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxDelete,
         "/api/v1/sandboxes/{id}",
         Noun::Sandboxes,
-        "end it and remove its files",
+        "Stop a sandbox and delete its files",
     )
     .answers(json::<SandboxView>()),
     post(
         Op::SandboxTimeout,
         "/api/v1/sandboxes/{id}/timeout",
         Noun::Sandboxes,
-        "give it a new lease of life",
+        "Reset a sandbox's lifetime",
     )
     .takes(json::<TimeoutBody>())
     .answers(json::<SandboxView>()),
@@ -94,11 +94,11 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxLogs,
         "/api/v1/sandboxes/{id}/logs",
         Noun::Sandboxes,
-        "the output of its last exec, or of one",
+        "Get the output of a sandbox's latest exec, or of a given one",
     )
     .query(&[
         WITHIN,
-        param("exec", ParamKind::Text, "which exec"),
+        param("exec", ParamKind::Text, "Exec ID"),
         STREAM,
         OFFSET,
         FOLLOW,
@@ -111,14 +111,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecStart,
         "/api/v1/sandboxes/{id}/exec",
         Noun::Sandboxes,
-        "run a program in it",
+        "Run a command in a sandbox",
     )
     .query(&[
         WITHIN,
         param(
             "stream",
             ParamKind::Flag,
-            "answer with the output as it comes, one JSON event per line, and the exit at the end",
+            "Stream the output and then the exit status, one JSON event per line",
         ),
     ])
     .takes(json::<ExecBody>())
@@ -128,7 +128,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecList,
         "/api/v1/sandboxes/{id}/execs",
         Noun::Sandboxes,
-        "what was run in it, oldest first",
+        "List a sandbox's execs, oldest first",
     )
     .query(&[WITHIN, LIMIT, CURSOR])
     .answers(json::<Page<ExecView>>()),
@@ -136,7 +136,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecGet,
         "/api/v1/sandboxes/{id}/execs/{exec}",
         Noun::Sandboxes,
-        "an exec",
+        "Get an exec",
     )
     .query(&[WITHIN, crate::row::WAIT])
     .answers(json::<ExecView>()),
@@ -144,7 +144,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecOutput,
         "/api/v1/sandboxes/{id}/execs/{exec}/output",
         Noun::Sandboxes,
-        "its output",
+        "Get an exec's output",
     )
     .query(&[
         WITHIN,
@@ -160,47 +160,47 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecInput,
         "/api/v1/sandboxes/{id}/execs/{exec}/input",
         Noun::Sandboxes,
-        "feed its standard input",
+        "Write to an exec's standard input",
     )
-    .query(&[WITHIN, param("eof", ParamKind::Flag, "close it afterwards")])
+    .query(&[WITHIN, param("eof", ParamKind::Flag, "Close standard input after writing")])
     .takes(Payload::Raw)
     .optional(),
     post(
         Op::ExecSignal,
         "/api/v1/sandboxes/{id}/execs/{exec}/signal",
         Noun::Sandboxes,
-        "send it a signal",
+        "Send a signal to an exec",
     )
     .takes(json::<SignalBody>()),
     post(
         Op::ExecResize,
         "/api/v1/sandboxes/{id}/execs/{exec}/resize",
         Noun::Sandboxes,
-        "change the size of its terminal",
+        "Resize an exec's terminal",
     )
     .takes(json::<TtySize>()),
     post(
         Op::SandboxSignal,
         "/api/v1/sandboxes/{id}/signal",
         Noun::Sandboxes,
-        "send a signal to every exec that runs in it",
+        "Send a signal to all running execs in a sandbox",
     )
     .takes(json::<SignalBody>()),
     get(
         Op::FileGet,
         "/api/v1/sandboxes/{id}/files",
         Noun::Sandboxes,
-        "a file as it is, a listing, or what a path is",
+        "Download a file, list a directory or get a path's metadata",
     )
     .role(Role::Submitter)
     .query(&[
         WITHIN,
         PATH,
-        param("list", ParamKind::Flag, "entries of a directory"),
+        param("list", ParamKind::Flag, "List the directory's entries"),
         param(
             "stat",
             ParamKind::Flag,
-            "what the path is, as a listing of one",
+            "Return the path's metadata as a listing with one entry",
         ),
         OFFSET,
     ])
@@ -210,7 +210,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::FileEntries,
         "/api/v1/sandboxes/{id}/entries",
         Noun::Sandboxes,
-        "the entries of a directory",
+        "List a directory",
     )
     .role(Role::Submitter)
     .query(&[WITHIN, PATH])
@@ -220,17 +220,17 @@ pub(super) const ROUTES: &[Route] = &[
         Op::FilePut,
         "/api/v1/sandboxes/{id}/files",
         Noun::Sandboxes,
-        "replace a file, or make a directory",
+        "Write a file or create a directory",
     )
     .large()
     .query(&[
         WITHIN,
         PATH,
-        param("mkdir", ParamKind::Flag, "make a directory and its parents"),
+        param("mkdir", ParamKind::Flag, "Create a directory and its parents"),
         param(
             "mode",
             ParamKind::Text,
-            "permission bits in octal; 644 unless said",
+            "Permission bits in octal. Default: 644",
         ),
     ])
     .takes(Payload::Raw)
@@ -241,7 +241,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::FileDelete,
         "/api/v1/sandboxes/{id}/files",
         Noun::Sandboxes,
-        "remove a file, or a directory with all in it",
+        "Delete a file or a directory tree",
     )
     .verb(Verb::Change)
     .query(&[WITHIN, PATH]),
@@ -249,7 +249,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SnapshotList,
         "/api/v1/sandboxes/{id}/snapshots",
         Noun::Sandboxes,
-        "saved file systems of it",
+        "List a sandbox's snapshots",
     )
     .query(&[WITHIN, LIMIT, CURSOR])
     .answers(json::<Page<SnapshotView>>()),
@@ -257,37 +257,37 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SnapshotCreate,
         "/api/v1/sandboxes/{id}/snapshots",
         Noun::Sandboxes,
-        "save its file system",
+        "Create a snapshot of a sandbox's file system",
     )
-    .query(&[WITHIN, param("name", ParamKind::Text, "what to call it")])
+    .query(&[WITHIN, param("name", ParamKind::Text, "Snapshot name")])
     .created()
     .answers(json::<SnapshotView>()),
     post(
         Op::SandboxStop,
         "/api/v1/sandboxes/{id}/stop",
         Noun::Sandboxes,
-        "end its programs and keep its files; answers when they are over",
+        "Stop a sandbox, keeping its files, and wait for its processes to exit",
     )
     .answers(json::<SandboxView>()),
     post(
         Op::SandboxStart,
         "/api/v1/sandboxes/{id}/start",
         Noun::Sandboxes,
-        "start it again with the files that were kept",
+        "Restart a stopped sandbox with its files",
     )
     .answers(json::<SandboxView>()),
     get(
         Op::ExecEvents,
         "/api/v1/sandboxes/{id}/execs/{exec}/events",
         Noun::Sandboxes,
-        "its output from the beginning and its exit, one JSON event per line",
+        "Stream an exec's output from the start and then its exit status, one JSON event per line",
     )
     .answers(lines::<ExecEvent>()),
     get(
         Op::ArchiveGet,
         "/api/v1/sandboxes/{id}/archive",
         Noun::Sandboxes,
-        "a file, a directory or what a pattern matches, as a tar archive",
+        "Download a file, directory or glob pattern as a tar archive",
     )
     .role(Role::Submitter)
     .query(&[WITHIN, PATH])
@@ -297,7 +297,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ArchivePut,
         "/api/v1/sandboxes/{id}/archive",
         Noun::Sandboxes,
-        "unpack a tar archive into a directory",
+        "Extract a tar archive into a directory",
     )
     .large()
     .query(&[WITHIN, PATH])
@@ -308,7 +308,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ChannelOpen,
         "/api/v1/sandboxes/{id}/channels",
         Noun::Sandboxes,
-        "open a stream of bytes to a port or to files in it",
+        "Open a byte stream to a port or to files in a sandbox",
     )
     .takes(json::<ChannelOpen>())
     .answers(json::<ChannelView>()),
@@ -316,7 +316,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ChannelRead,
         "/api/v1/sandboxes/{id}/channels/{channel}",
         Noun::Sandboxes,
-        "all that comes out of a channel",
+        "Read from a channel until it ends",
     )
     .role(Role::Submitter)
     .answers(Payload::Raw),
@@ -324,9 +324,9 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ChannelWrite,
         "/api/v1/sandboxes/{id}/channels/{channel}",
         Noun::Sandboxes,
-        "send bytes into a channel",
+        "Write to a channel",
     )
-    .query(&[WITHIN, param("eof", ParamKind::Flag, "they are the last")])
+    .query(&[WITHIN, param("eof", ParamKind::Flag, "End the stream after this write")])
     .takes(Payload::Raw)
     .optional()
     .answers(json::<ChannelTaken>()),
@@ -335,14 +335,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ChannelClose,
         "/api/v1/sandboxes/{id}/channels/{channel}",
         Noun::Sandboxes,
-        "close a channel; fails as its far end did",
+        "Close a channel and report any error from the sandbox side",
     )
     .verb(Verb::Change),
     get(
         Op::SnapshotListAll,
         "/api/v1/snapshots",
         Noun::Sandboxes,
-        "snapshots on the nodes that are connected, oldest first",
+        "List the snapshots on connected nodes, oldest first",
     )
     .query(&[NAMESPACE, LIMIT, CURSOR])
     .answers(json::<Page<SnapshotView>>()),
@@ -351,7 +351,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SnapshotDelete,
         "/api/v1/snapshots/{id}",
         Noun::Sandboxes,
-        "remove a snapshot, by id or name",
+        "Delete a snapshot by ID or name",
     )
     .answers(json::<SnapshotView>()),
 ];

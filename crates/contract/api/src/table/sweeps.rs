@@ -1,4 +1,4 @@
-//! The rows about sweeps.
+//! Routes for sweeps.
 
 use prism_types::Noun;
 
@@ -12,14 +12,14 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SweepRemove,
         "/api/v1/sweeps/{id}",
         Noun::Sweeps,
-        "remove one that is over, with its results and output",
+        "Delete a finished job or sweep with its results and logs",
     )
     .answers(json::<JobView>()),
     post(
         Op::SweepSubmit,
         "/api/v1/sweeps",
         Noun::Sweeps,
-        "submit a sweep",
+        "Submit a sweep",
     )
     .query(&[FIT, INTO])
     .large()
@@ -30,7 +30,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SweepList,
         "/api/v1/sweeps",
         Noun::Sweeps,
-        "sweeps, newest first",
+        "List sweeps, newest first",
     )
     .query(LIST_JOBS)
     .answers(json::<Page<SweepSummary>>()),
@@ -38,26 +38,26 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SweepGet,
         "/api/v1/sweeps/{id}",
         Noun::Sweeps,
-        "a sweep with all its beams, by id, or the newest of a name",
+        "Get a sweep and its beams by ID, or the newest sweep with a name",
     )
     .query(&[
         WITHIN,
         WAIT,
-        param("summary", ParamKind::Flag, "without its beams"),
+        param("summary", ParamKind::Flag, "Omit the beams"),
     ])
     .answers(json::<SweepView>()),
     get(
         Op::SweepResults,
         "/api/v1/sweeps/{id}/results",
         Noun::Sweeps,
-        "its finished beams as a table",
+        "Get a sweep's finished beams as a table",
     )
     .query(&[
         WITHIN,
         param(
             "format",
             ParamKind::Choice(&["json", "csv"]),
-            "JSON unless said",
+            "Response format. Default: `json`",
         ),
     ])
     .answers(json::<Vec<crate::BeamView>>())
@@ -66,26 +66,26 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SweepCancel,
         "/api/v1/sweeps/{id}/cancel",
         Noun::Sweeps,
-        "end it",
+        "Cancel a sweep",
     )
     .answers(json::<SweepView>()),
     post(
         Op::SweepExtend,
         "/api/v1/sweeps/{id}/extend",
         Noun::Sweeps,
-        "add the points that it lacks of the sweep in the body; what it has computed stays",
+        "Add the new points of the given spec to a sweep, keeping existing results",
     )
     .query(&[
         WITHIN,
         param(
             "points",
             ParamKind::Integer(100_000),
-            "so many more of its own search, in place of a body",
+            "Number of points to add with the sweep's existing search, instead of sending a body",
         ),
         param(
             "exact",
             ParamKind::Flag,
-            "refuse unless the body has all its points, and run again what did not complete",
+            "Require the body to include all existing points, and rerun beams that did not complete",
         ),
     ])
     .large()
@@ -96,28 +96,28 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SweepFinish,
         "/api/v1/sweeps/{id}/finish",
         Noun::Sweeps,
-        "end its beams now, with what they have reached, and run its aggregate",
+        "Stop a sweep's beams, keep their results so far and run the aggregate",
     )
     .answers(json::<SweepView>()),
     post(
         Op::SweepPause,
         "/api/v1/sweeps/{id}/pause",
         Noun::Sweeps,
-        "place nothing new of it; what runs goes on",
+        "Pause scheduling; running tasks continue",
     )
     .answers(json::<SweepView>()),
     post(
         Op::SweepResume,
         "/api/v1/sweeps/{id}/resume",
         Noun::Sweeps,
-        "go on after a pause",
+        "Resume scheduling after a pause",
     )
     .answers(json::<SweepView>()),
     get(
         Op::SweepSubmissionGet,
         "/api/v1/sweeps/{id}/submission",
         Noun::Sweeps,
-        "the body that submits a sweep again, with all its files",
+        "Get a request body that resubmits the sweep, including all files",
     )
     .role(Role::Submitter)
     .answers(Payload::Spec("sweep")),

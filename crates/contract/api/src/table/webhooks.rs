@@ -1,4 +1,4 @@
-//! The rows about webhooks. A URL may be a credential, so viewers see none.
+//! Routes for webhooks. Viewers have no access because a URL may contain a credential.
 
 use prism_types::Noun;
 
@@ -13,7 +13,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::WebhookList,
         "/api/v1/webhooks",
         Noun::Webhooks,
-        "webhooks, by namespace and name",
+        "List webhooks, sorted by namespace and name",
     )
     .role(Role::Submitter)
     .query(&[LIMIT, CURSOR, NAMESPACE])
@@ -22,7 +22,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::WebhookGet,
         ONE,
         Noun::Webhooks,
-        "a webhook, and how its messages fare",
+        "Get a webhook and its delivery status",
     )
     .role(Role::Submitter)
     .answers(json::<WebhookView>()),
@@ -31,7 +31,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::WebhookPut,
         ONE,
         Noun::Webhooks,
-        "have events of a namespace posted to a URL from now on",
+        "Create or replace a webhook that posts a namespace's future events to a URL",
     )
     .takes(json::<WebhookBody>())
     .answers(json::<WebhookView>()),
@@ -40,13 +40,13 @@ pub(super) const ROUTES: &[Route] = &[
         Op::WebhookRemove,
         ONE,
         Noun::Webhooks,
-        "remove a webhook, with what it was yet to be told",
+        "Delete a webhook and its pending messages",
     ),
     post(
         Op::WebhookTest,
         "/api/v1/webhooks/{name}/test",
         Noun::Webhooks,
-        "send it a message of kind webhook.test, once",
+        "Send one `webhook.test` message",
     )
     .answers(json::<WebhookTested>()),
 ];

@@ -1,4 +1,4 @@
-//! A validator for the part of JSON Schema that the document uses. Strict: a keyword it does not know fails the test.
+//! A validator for the JSON Schema subset that the API uses. Unknown keywords fail the test.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
@@ -29,7 +29,7 @@ const KNOWN: &[&str] = &[
     "format",
 ];
 
-/// Why `value` is not of `schema`; every property must be described.
+/// Validates `value` against `schema`, which must describe every property.
 pub fn check(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     let Some(keywords) = schema.as_object() else {
         return Err(format!("{at}: a schema that is no object: {schema}"));

@@ -1,4 +1,4 @@
-//! Cases about who may write.
+//! Conformance tests for leadership and write fencing.
 
 use prism_types::{Fence, Outcome};
 

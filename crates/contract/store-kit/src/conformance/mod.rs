@@ -1,5 +1,5 @@
-//! What every engine must do, as cases that any engine's tests can run. Each case gets a fresh, empty store that keeps
-//! the window of [`WINDOW`], and panics when the store breaks the contract.
+//! The conformance suite for store backends. Each case needs an empty store configured with
+//! [`WINDOW`] and panics on a contract violation.
 
 mod fences;
 mod reads;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Revision, Store, Window};
 
-/// The window that the cases expect.
+/// The history window that the cases expect.
 pub const WINDOW: Window = Window {
     revisions: 200,
     bytes: 1024 * 1024,
@@ -21,10 +21,10 @@ pub const WINDOW: Window = Window {
 /// A store under test.
 pub type Subject = Arc<dyn Store>;
 
-/// One case.
+/// A conformance test case.
 #[derive(Clone, Copy)]
 pub struct Case {
-    /// What must hold.
+    /// Name of the property under test.
     pub name: &'static str,
     run: fn(Subject) -> BoxFuture<'static, ()>,
 }
@@ -77,10 +77,10 @@ pub const CASES: &[Case] = cases![
     watches::many_watches_of_busy_writers_agree,
 ];
 
-/// Runs all cases, each on a store that `fresh` makes.
+/// Runs each case on a new store from `fresh`.
 ///
 /// # Panics
-/// When the store breaks the contract.
+/// If the store violates the contract.
 pub async fn all<F, Fut>(mut fresh: F)
 where
     F: FnMut(&'static str) -> Fut,

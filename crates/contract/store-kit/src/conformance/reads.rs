@@ -1,4 +1,4 @@
-//! Cases about what commits leave behind and what reads show, now and at a revision.
+//! Conformance tests for commits and for current and historical reads.
 
 use std::collections::BTreeMap;
 
@@ -131,7 +131,7 @@ pub(super) async fn old_revisions_show_what_was(store: Subject) {
     assert_eq!(keys(&store, "", Some(Revision(1))).await, ["a"]);
 }
 
-/// A small generator, so that the suite needs no crate for it and repeats itself.
+/// A small deterministic random number generator, which avoids a dependency.
 struct Dice(u64);
 
 impl Dice {

@@ -1,4 +1,4 @@
-//! Cases about watches: order, no gap, no repeat, and being told when too slow.
+//! Conformance tests for watches: ordering, no gaps or duplicates, and errors for slow consumers.
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,125 @@
+//! Generates the job, sweep and sandbox file references from the list of spec fields.
+
+use anyhow::{Result, bail};
+
+use super::markdown::{code, table};
+
+/// Path of the field list, which also supplies the OpenAPI descriptions.
+pub const FIELDS: &str = "crates/contract/api/src/spec_fields.txt";
+
+/// The parts that differ between the three pages.
+pub struct SpecPage {
+    /// The letter that marks this spec's rows in the field list.
+    kind: char,
+    introduction: &'static str,
+}
+
+/// The job file reference.
+pub const JOB: SpecPage = SpecPage {
+    kind: 'j',
+    introduction: "# Job file reference
+
+A job is a set of tasks, each of which runs one command. Pass a job file to `prismctl run` or
+`prismctl job submit`, or send its fields as JSON to `POST /api/v1/jobs`.
+See [Task behaviour](task-behaviour.md) for what happens at run time.
+
+```yaml
+job: hello
+command: echo task {index}
+array: 3
+resources: {cpu: 500m, memory: 64Mi}
+```",
+};
+
+/// The sweep file reference.
+pub const SWEEP: SpecPage = SpecPage {
+    kind: 'w',
+    introduction: "# Sweep file reference
+
+A sweep is a job that runs a program over a parameter space. Each trial is a task, called a *beam*.
+Pass a sweep file to `prismctl run` or `prismctl sweep run`, or send its fields as JSON to
+`POST /api/v1/sweeps`. See [Sweep behaviour](sweep-behaviour.md) for what happens at run time.
+
+```yaml
+sweep: tune
+script: train.py
+space:
+  lr: {log_uniform: [0.0001, 0.1]}
+  depth: [2, 4, 8]
+search: {random: 24}
+objective: {maximize: accuracy}
+```",
+};
+
+/// The sandbox file reference.
+pub const SANDBOX: SpecPage = SpecPage {
+    kind: 's',
+    introduction: "# Sandbox file reference
+
+A sandbox is an isolated Linux environment in which you run commands. Pass a sandbox file to
+`prismctl sandbox create`, or send its fields as JSON to `POST /api/v1/sandboxes`.
+See [Sandbox behaviour](sandbox-behaviour.md) for what happens at run time.
+
+```yaml
+sandbox: box
+resources: {memory: 1Gi}
+timeout: 30m
+```",
+};
+
+const CONVENTIONS: &str = "\
+Spec files can be YAML, JSON or TOML. Unknown fields are an error. Local paths are relative to the spec file.
+Below, `a.b` means the field `b` inside `a`, or inside each entry if `a` is a list.
+A nested field marked as required is needed only when you write its parent as an object.";
+
+const TYPES: [[&str; 2]; 5] = [
+    ["name", "1 to 63 characters from `a-z`, `0-9` and `-`."],
+    [
+        "duration",
+        "`500ms`, `90s`, `5m`, `1h30m` or `1d`. A bare number is seconds. Slurm's `1:00:00` and `1-12:00:00` also work.",
+    ],
+    [
+        "size",
+        "Bytes, optionally with `Ki`, `Mi`, `Gi`, `Ti`, `k`, `M`, `G` or `T`.",
+    ],
+    [
+        "command",
+        "A list with the program and its arguments, or a string for `sh -c`. A first line such as `#!/bin/bash` selects another shell.",
+    ],
+    [
+        "file",
+        "A path, or an object with the fields listed under `files`. API requests must use the object form and include the contents.",
+    ],
+];
+
+/// Returns one page, given the text of [`FIELDS`].
+pub fn page(spec: &SpecPage, fields: &str) -> Result<String> {
+    let mut sections = String::new();
+    let mut used_types = Vec::new();
+    for section in fields.split("\n# ").skip(1) {
+        let mut lines = section.lines().filter(|line| !line.is_empty());
+        let title = lines.next().unwrap_or_default();
+        let mut rows = Vec::new();
+        for line in lines {
+            let cells = Vec::from_iter(line.split('|').map(str::trim));
+            let [kinds, paths, value_type, default, text] = cells[..] else {
+                bail!("{FIELDS}: expected five columns in {line:?}");
+            };
+            if kinds.contains(spec.kind) {
+                used_types.push(value_type);
+                let paths = Vec::from_iter(paths.split(", ").map(code)).join(", ");
+                rows.push([paths, value_type.into(), default.into(), text.into()]);
+            }
+        }
+        if !rows.is_empty() {
+            let header = ["Field", "Type", "Default", "Description"];
+            sections += &format!("## {title}\n\n{}", table(header, rows));
+        }
+    }
+    let types = TYPES.iter().filter(|[name, _]| used_types.contains(name));
+    let types = table(["Type", "Format"], types.map(|row| row.map(str::to_owned)));
+    Ok(format!(
+        "{}\n\n{CONVENTIONS}\n\n{types}{sections}",
+        spec.introduction
+    ))
+}

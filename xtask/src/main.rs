@@ -9,6 +9,7 @@ mod package;
 mod plots;
 mod process;
 mod profile;
+mod reference;
 mod repo;
 mod test;
 mod tidy;
@@ -33,6 +34,7 @@ usage: cargo xtask COMMAND
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs
   fuzz [--minutes N] [--parser NAME] [--seed N] [--input FILE]
                                     feed every parser with mutated input (10 minutes unless said), or one input again
+  docs                              regenerate the reference pages in docs/reference
   fix                               format everything
   bench NAME [--json]               run one bench; it prints one JSON object
   bench --list                      name the benches
@@ -43,7 +45,7 @@ usage: cargo xtask COMMAND
                                     once (--store etcd: the same on an etcd of three members, which is killed too)
   package [--out DIR]               make a Debian package and an archive that install Prism, in target/package unless said
   machines [anna@]SUITE [COMMAND]   boot a Debian (bullseye, bookworm or trixie) as root or anna; what was built is in /files
-  plots [--kept]                    run the benches that have a curve and draw docs/performance (--kept: only draw)
+  plots [--kept]                    run the benches that have a curve and draw docs/reference/performance (--kept: only draw)
 ";
 
 fn main() -> ExitCode {
@@ -66,6 +68,7 @@ fn run() -> Result<ExitCode> {
     match args.first().map(String::as_str) {
         Some("test") => test::main(&repo, &args[1..]),
         Some("tidy") => tidy::main(&repo),
+        Some("docs") => reference::write(&repo),
         Some("fuzz") => fuzz::main(&repo, &args[1..]),
         Some("fix") => pass_on(repo.cargo().args(["fmt", "--all"])),
         Some("bench") => {
@@ -100,7 +103,7 @@ fn run() -> Result<ExitCode> {
         }
         Some(other) => {
             bail!(
-                "no command {other:?}: expected test, tidy, fix, fuzz, torture, chaos, package, machines, plots or bench"
+                "no command {other:?}: expected test, tidy, docs, fix, fuzz, torture, chaos, package, machines, plots or bench"
             )
         }
     }

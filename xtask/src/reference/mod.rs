@@ -16,6 +16,17 @@ use anyhow::Result;
 
 use crate::repo::Repo;
 
+/// `cargo xtask docs`: builds the binaries and rewrites the generated pages.
+pub fn write(repo: &Repo) -> Result<std::process::ExitCode> {
+    let built = repo.cargo().args(["build", "--quiet", "--bins"]).status()?;
+    anyhow::ensure!(built.success(), "the build failed; no page was written");
+    let binaries = repo.root.join(crate::profile::Profile::Dev.directory());
+    for (path, text) in pages(repo, &binaries)? {
+        std::fs::write(repo.root.join(path), text)?;
+    }
+    Ok(std::process::ExitCode::SUCCESS)
+}
+
 /// Returns each page's path from the repository root and its Markdown. `binaries` is the directory
 /// that contains `prismctl` and `prismd`.
 pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {

@@ -97,3 +97,12 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
         output: ended.output,
     })
 }
+
+/// Fails if a generated reference page differs from the committed one.
+pub fn reference(session: &Session<'_>) -> Result<Outcome> {
+    for (path, text) in crate::reference::pages(session.repo, &session.built()?.binaries)? {
+        let is_current = session.repo.read(&path).is_ok_and(|found| found == text);
+        anyhow::ensure!(is_current, "{path} is stale; run `cargo xtask docs`");
+    }
+    Ok(Outcome::empty())
+}

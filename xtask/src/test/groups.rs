@@ -157,6 +157,14 @@ pub const GROUPS: &[Group] = &[
         work: Work::Check(readme::run),
     },
     Group {
+        name: "reference",
+        about: "the generated reference pages are up to date",
+        phase: Phase::Concurrent,
+        long_only: false,
+        skip_reason: |_| None,
+        work: Work::Check(checks::reference),
+    },
+    Group {
         name: "machines",
         about: "the package in a Debian 13 VM; with --long also 11 and 12",
         phase: Phase::Concurrent,

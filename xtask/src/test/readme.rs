@@ -1,17 +1,20 @@
-//! Runs every `sh` block of the README and of the guides, in order, each document as one script in a home of its own: as an
-//! ordinary user, and with `--long` as root too. Where a document says to start `prismd dev` in another terminal, the script starts it in
-//! the background and waits until it answers. A document that starts an etcd is left out where there is none. A `yaml` block that begins with its name in a comment is written to that file.
+//! Runs the `sh` blocks of the README and the manual: one script for each page, in its own home directory.
 //!
-//! `cargo run --release --` means the `prismctl` that is built already; `cargo xtask` is what runs this, so it does nothing here.
+//! Pages run as an ordinary user, and with `--long` also as root. An indented `prismd dev` line starts a server in the
+//! background. A `yaml` block whose first line is `# NAME.yaml` is written to that file. `cargo run --release --` runs
+//! the `prismctl` that is already built.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use super::host;
 use super::report::{Counts, Outcome};
 use super::session::{As, Session, at_home, command_as};
+
+/// The pages whose commands are tested.
+const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
 
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
@@ -37,12 +40,11 @@ trap 'code=$?; set +e; [ -z \"$(jobs -p)\" ] || kill $(jobs -p); wait; exit $cod
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let mut counts = Counts::default();
     let mut failures = String::new();
-    let mut documents = vec!["README.md".to_owned()];
-    for entry in fs::read_dir(session.repo.root.join("docs/guides"))? {
-        let name = entry?.file_name();
-        documents.push(format!("docs/guides/{}", name.to_string_lossy()));
-    }
-    documents.sort();
+    let mut documents = session.repo.texts(&[".md"])?;
+    documents.retain(|page| {
+        PAGES.iter().any(|p| page.path.starts_with(p)) && page.text.contains("```sh\n")
+    });
+    anyhow::ensure!(!documents.is_empty(), "no page has an `sh` block");
     let is_both = host::second_account(session).is_none();
     let who: &[As] = match (is_both, session.options.long) {
         (true, true) => &[As::Caller, As::User],
@@ -50,11 +52,8 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
         (false, _) => &[As::Caller],
     };
     for who in who {
-        for document in &documents {
-            let blocks = blocks(&session.repo.read(document)?);
-            if blocks.is_empty() {
-                bail!("{document} has no `sh` block to run");
-            }
+        for page in &documents {
+            let (document, blocks) = (&page.path, blocks(&page.text));
             if blocks
                 .iter()
                 .any(|b| b.lines().any(|l| l.starts_with("etcd ")))
@@ -63,7 +62,9 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
                 counts.skipped += 1;
                 continue;
             }
+            let started = std::time::Instant::now();
             let ended = script(session, &blocks.join("\n"), session.account(*who))?;
+            session.record_time(started.elapsed(), document.clone());
             match ended {
                 None => counts.passed += 1,
                 Some(output) => {

@@ -66,7 +66,7 @@ fn adr_numbers(texts: &[Text]) -> Vec<String> {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     let mut problems = Vec::new();
     for text in texts {
-        let Some(name) = text.path.strip_prefix("docs/adr/") else {
+        let Some(name) = text.path.strip_prefix("docs/internals/adr/") else {
             continue;
         };
         if name == "README.md" {
@@ -127,8 +127,8 @@ mod tests {
             text: String::new(),
         };
         let texts = [
-            page("docs/adr/0001-a.md"),
-            page("docs/adr/0001-b.md"),
+            page("docs/internals/adr/0001-a.md"),
+            page("docs/internals/adr/0001-b.md"),
             page("docs/errors/PRISM-A001.md"),
         ];
         assert_eq!(adr_numbers(&texts).len(), 1);

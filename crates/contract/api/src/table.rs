@@ -26,7 +26,9 @@ const PARTS: &[&[Route]] = &[
 ];
 
 /// All routes.
-pub const ROUTES: &[Route] = &{
+///
+/// A `static`, because a `const` would compile every schema and sample again in each crate that uses it.
+pub static ROUTES: &[Route] = &{
     let mut all = [PARTS[0][0]; count(PARTS)];
     concat(PARTS, &mut all);
     all

@@ -17,6 +17,8 @@ use crate::{
     Ranges, SandboxRecord, State, SweepRecord, TokenRecord, Usage,
 };
 
+// The `put_*` and `take_*` methods stay out of line. Inlined with their B-tree code, they make
+// `apply_one` so large that optimising it dominates the build of this crate.
 impl State {
     /// Applies changes that `decide` made for this very state (or that were loaded in the order of `load`).
     pub fn apply(&mut self, changes: &[Change]) {
@@ -137,6 +139,7 @@ impl State {
         }
     }
 
+    #[inline(never)]
     fn put_join_token(&mut self, record: &crate::JoinTokenRecord) {
         if let Some(old) = self.join_tokens.insert(record.id, record.clone()) {
             self.index.join_token_timer.remove(&(old.expires, old.id));
@@ -146,23 +149,27 @@ impl State {
             .insert((record.expires, record.id));
     }
 
+    #[inline(never)]
     fn take_member(&mut self, id: NodeId) {
         if let Some(old) = self.members.remove(&id) {
             self.index.member_by_name.remove(&old.name);
         }
     }
 
+    #[inline(never)]
     fn put_token(&mut self, record: &TokenRecord) {
         self.index.token_by_hash.insert(record.hash, record.id);
         self.tokens.insert(record.id, record.clone());
     }
 
+    #[inline(never)]
     fn take_token(&mut self, id: TokenId) {
         if let Some(token) = self.tokens.remove(&id) {
             self.index.token_by_hash.remove(&token.hash);
         }
     }
 
+    #[inline(never)]
     fn put_member(&mut self, record: &MemberRecord) {
         if let Some(old) = self.members.insert(record.id, record.clone()) {
             self.index.member_by_name.remove(&old.name);
@@ -172,6 +179,7 @@ impl State {
             .insert(record.name.clone(), record.id);
     }
 
+    #[inline(never)]
     fn put_node(&mut self, record: &Arc<NodeRecord>) {
         self.index.node_by_no.insert(record.no, record.id);
         if record.drain.is_some_and(|d| d.phase != Phase::Done) {
@@ -196,6 +204,7 @@ impl State {
             .insert(record.name.clone(), record.id);
     }
 
+    #[inline(never)]
     fn put_job(&mut self, record: &JobRecord) {
         let Some(job) = self.jobs.get_mut(&record.id) else {
             return;
@@ -223,6 +232,7 @@ impl State {
     }
 
     /// It is over, so no queue, timer or node has it.
+    #[inline(never)]
     fn take_job(&mut self, id: JobId) {
         let Some(job) = self.jobs.remove(&id) else {
             return;
@@ -244,6 +254,7 @@ impl State {
         }
     }
 
+    #[inline(never)]
     fn put_spec(&mut self, id: JobId, spec: &Arc<prism_spec::JobSpec>) {
         // Its place there goes by the spec.
         self.set_queued(id, false);
@@ -255,6 +266,7 @@ impl State {
         self.requeue(id);
     }
 
+    #[inline(never)]
     fn put_sweep(&mut self, id: JobId, record: &SweepRecord) {
         if let Some(sweep) = self.jobs.get_mut(&id).and_then(|j| j.sweep.as_mut()) {
             sweep.record = record.clone();
@@ -303,6 +315,7 @@ impl State {
         }
     }
 
+    #[inline(never)]
     fn put_block(&mut self, id: JobId, number: u32, block: &Block) {
         let Some(job) = self.jobs.get_mut(&id) else {
             return;
@@ -332,6 +345,7 @@ impl State {
         self.requeue(id);
     }
 
+    #[inline(never)]
     fn put_lanes(&mut self, id: JobId, no: NodeNo, lanes: u32) {
         let Some(job) = self.jobs.get_mut(&id) else {
             return;
@@ -372,6 +386,7 @@ impl State {
         self.requeue(id);
     }
 
+    #[inline(never)]
     fn put_sandbox(&mut self, record: &SandboxRecord) {
         self.take_sandbox(record.id);
         let id = record.id;
@@ -413,6 +428,7 @@ impl State {
         self.sandboxes.insert(id, record.clone());
     }
 
+    #[inline(never)]
     fn take_sandbox(&mut self, id: SandboxId) {
         let Some(old) = self.sandboxes.remove(&id) else {
             return;
@@ -452,6 +468,7 @@ impl State {
         }
     }
 
+    #[inline(never)]
     fn take_key(&mut self, key: &Arc<str>) {
         if let Some(old) = self.keys.remove(key) {
             let entry = (old.expires, Arc::clone(key));
@@ -460,6 +477,7 @@ impl State {
         }
     }
 
+    #[inline(never)]
     fn put_key(&mut self, key: &Arc<str>, record: &KeyRecord) {
         self.take_key(key);
         self.keys.insert(Arc::clone(key), record.clone());

@@ -1,6 +1,6 @@
-# Sourced by run.sh: an etcd of one member, and in `keep` what servers are told of it. Off loopback it speaks TLS, and is known by an
-# authority that is made here.
-say "an etcd"
+# Sourced by run.sh. Starts a single-member etcd and puts the matching prismd flags in `keep`. With --namespaces, etcd uses TLS
+# with a temporary certificate authority.
+say "starting etcd"
 export ETCDCTL_API=3
 about=() known=()
 if [ -n "$machines" ]; then
@@ -17,7 +17,7 @@ if [ -n "$machines" ]; then
     known=(--cacert=ca.pem)
     keep=(--etcd-ca=ca.pem)
 fi
-# Ports that another program has make it end: others are tried.
+# etcd exits if a port is in use, so try several.
 for try in $(seq 42379 10 42479); do
     at=$(etcd_url "$try") peer=http://127.0.0.1:$((try + 1))
     etcd --data-dir=etcd --listen-client-urls="$at" --advertise-client-urls="$at" --listen-peer-urls="$peer" \

@@ -1,15 +1,15 @@
-# Sourced by run.sh: each server and worker is a machine, a network namespace with one address, and all of them hang on a switch.
+# Sourced by run.sh. Gives each node its own network namespace and address, connected by a bridge.
 #
 #   s1 10.81.0.1   s2 10.81.0.2   s3 10.81.0.3   w1 10.81.0.4
 #        |              |              |              |
 #   -----+--------------+------ lan ---+--------------+------ this script, 10.81.0.254
 #                                      |
-#                              router 10.81.0.9 (translates addresses)
+#                              router 10.81.0.9 (NAT)
 #                       192.168.82.1 |     | 192.168.83.1
 #                       192.168.82.2 w2    w3 192.168.83.2
 #
-# Nobody on the lan knows a way to w2 and w3: they are behind address translation. Off loopback the API speaks TLS, so that is what
-# prismctl uses here. w2 is cut off by rules in the router that drop all its packets, both ways, and close no connection.
+# w2 and w3 are behind NAT, so the LAN has no route to them. The API uses TLS on these non-loopback addresses.
+# To disconnect w2, the router drops its packets in both directions without closing connections.
 declare -A space where
 port=8008
 
@@ -27,7 +27,7 @@ heal() {
     on router iptables -D FORWARD -d "${where[$1]}" -j DROP
 }
 
-# A machine is there as long as the process that holds its namespace.
+# A sleeping process keeps each namespace alive.
 machine() {
     unshare --net sleep infinity &
     pid[machine-$1]=$! space[$1]=$! where[$1]=$2

@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
-# A cluster of three servers and three workers on this machine. Submits an array of tasks, kills the leader in the middle, cuts a worker
-# off for longer than it may be silent, lets both come back, and counts what was recorded: every task once.
+# Runs three servers and three workers on this machine. Kills the leader and disconnects a worker during a job, then checks that
+# every task has exactly one result.
 #
 #   examples/cluster/run.sh [--namespaces] [--store=etcd] [TASKS]
 #
-# 100,000 tasks unless said; needs prismd and prismctl in PATH. Without --namespaces all are processes beside each other on loopback, and
-# a worker is cut off by stopping it. With it each is a machine of its own (machines.sh): that needs root, iproute2 and iptables.
-# With --store=etcd the state is kept in an etcd that the script starts; that needs etcd and etcdctl in PATH, and openssl for machines.
+# TASKS defaults to 100,000. See README.md for the options and their requirements.
 set -euo pipefail
 
 store=raft machines=
@@ -25,11 +23,11 @@ tasks=${1:-100000}
 source=$(dirname "$(readlink -f "$0")")
 if [ -n "$machines" ] && [ -z "${CLUSTER_INSIDE:-}" ]; then
     if [ "$(id -u)" != 0 ]; then
-        echo "--namespaces: only root may make network namespaces; run it as root, or without --namespaces" >&2
+        echo "--namespaces: only root can create network namespaces; run it as root, or without --namespaces" >&2
         exit 2
     fi
     args=(--namespaces "--store=$store" "$tasks")
-    # All links are made in a namespace of this script's own: what the machine has is not touched, and nothing is left over.
+    # Use a private network namespace, so the host's network is untouched and needs no cleanup.
     CLUSTER_INSIDE=1 exec unshare --net "$source/run.sh" "${args[@]}"
 fi
 
@@ -52,10 +50,10 @@ wait_for() {
         if eval "$1" > /dev/null 2>&1; then return; fi
         sleep 0.2
     done
-    echo "not in two minutes: $1" >&2
+    echo "timed out after two minutes: $1" >&2
     exit 1
 }
-# What is harmless to repeat: on a busy machine there may be nobody to answer for a moment.
+# Retries an idempotent command: on a busy machine the cluster can briefly have no leader.
 again() {
     for _ in $(seq 30); do
         if "$@" 2> again.txt; then return; fi
@@ -64,7 +62,7 @@ again() {
     cat again.txt >&2
     exit 1
 }
-# Where things are, and how a worker is cut off: on loopback, unless machines.sh says otherwise.
+# Defaults for loopback. machines.sh overrides them.
 into() { :; }
 address() { echo 127.0.0.1; }
 cut_off() { kill -STOP "${pid[$1]}"; }
@@ -77,7 +75,7 @@ port=0
 daemon() {
     local name=$1
     shift
-    # The names of servers are contexts of prismctl; each writes its own.
+    # Each server creates a prismctl context with its own name.
     # shellcheck disable=SC2046
     $(into "$name") prismd --name="$name" --data-dir="$name" --allow-plain --pressure-threshold=0.97 "$@" \
         > "$name.txt" 2>> "$name.log" &
@@ -95,7 +93,7 @@ state_of() { prismctl --context "$1" node ls | awk -v name="$2" '$1 == name { pr
 # shellcheck source=etcd.sh
 [ "$store" = raft ] || . "$source/etcd.sh"
 
-say "three servers"
+say "starting three servers"
 server s1 --bootstrap
 wait_for 'prismctl --context s1 info'
 join=$(sed -n 's/^ *members *come to \([^;]*\);.*/\1/p' s1.txt)
@@ -107,7 +105,7 @@ for n in 2 3; do wait_for "prismctl --context s$n info"; done
 wait_for '[ "$(peers s1 | grep -c -E "leader|voter|follows")" = 3 ]'
 peers s1
 
-say "three workers"
+say "starting three workers"
 for n in 1 2 3; do
     again token "w$n"
     daemon "w$n" --role=worker --join="$join" --token-file="token-w$n"
@@ -141,7 +139,7 @@ cut_off w2
 wait_for "[ \"\$(state_of $other w2)\" = OFFLINE ]"
 prismctl --context "$other" info | sed -n '/^nodes /,/^jobs /{/^jobs /!p}'
 sleep 5
-say "w2 is let back, and $led comes back"
+say "reconnecting w2 and restarting $led"
 heal w2
 server "$led" --join="$join"
 wait_for "[ \"\$(state_of $other w2)\" = HEALTHY ]"

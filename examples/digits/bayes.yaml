@@ -2,6 +2,7 @@ sweep: digits-bayes
 task: four settings of a small network, each point chosen by the results before it
 script: train.py
 files: [digits.csv.gz]
+python: none                  # use the system's Python; upload no environment
 space:
   lr:       {log_uniform: [0.0001, 3.0]}
   momentum: {uniform: [0, 0.99]}

@@ -1,8 +1,9 @@
 sweep: digits-learning-rate
 task: best learning rate and width for a small network on the UCI handwritten digits
-script: train.py              # sent to each beam; its last JSON line on stdout is the beam's result
+script: train.py              # the last JSON line it prints is the result of the beam (trial)
 files: [digits.csv.gz]
 image: host
+python: none                  # use the system's Python; upload no environment
 space:
   lr:     {log_uniform: [0.001, 1.0]}
   hidden: {choice: [16, 32, 64]}

@@ -32,10 +32,10 @@ def settings():
     parser.add_argument("--lr", type=float, help="learning rate (default %(default)s)")
     parser.add_argument("--hidden", type=int, help="hidden units (default %(default)s)")
     parser.add_argument("--epochs", type=int, help="passes over the data (default %(default)s)")
-    parser.add_argument("--seed", type=int, help="first weights and order (default %(default)s)")
-    parser.add_argument("--momentum", type=float, help="of the steps (default %(default)s)")
-    parser.add_argument("--decay", type=float, help="of the weights (default %(default)s)")
-    parser.add_argument("--scale", type=float, help="of the first weights (default %(default)s)")
+    parser.add_argument("--seed", type=int, help="random seed (default %(default)s)")
+    parser.add_argument("--momentum", type=float, help="SGD momentum (default %(default)s)")
+    parser.add_argument("--decay", type=float, help="weight decay (default %(default)s)")
+    parser.add_argument("--scale", type=float, help="initial weight scale (default %(default)s)")
     parser.set_defaults(**{name: values[name] for name in DEFAULTS})
     args = parser.parse_args()
     if args.hidden < 1 or args.epochs < 1 or not args.lr > 0:
@@ -145,7 +145,7 @@ def main():
     rng = random.Random(args.seed)
     network = Network(len(train[0][0]), args.hidden, args.scale, rng)
     accuracy, epoch, diverged = 0.0, 0, False
-    # Hyperband and population based training go on from the checkpoint of an earlier beam.
+    # Hyperband and population-based training resume from the checkpoint of an earlier beam.
     if "PRISM_RESTORE" in os.environ:
         with open(os.environ["PRISM_RESTORE"], "rb") as saved:
             network, epoch = pickle.load(saved)
@@ -162,7 +162,7 @@ def main():
                 diverged = True
                 break
         accuracy = round(network.accuracy(test), 4)
-        # JSON has no infinity: a loss that left the numbers is reported as null.
+        # JSON has no infinity: a non-finite loss is reported as null.
         shown = None if diverged else round(loss / len(train), 4)
         report(epoch=epoch, loss=shown, accuracy=accuracy)
     if "PRISM_CHECKPOINT" in os.environ:

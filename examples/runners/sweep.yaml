@@ -5,6 +5,7 @@ runners:                      # each gets the same task, and has its own output 
   random-search: {script: random_search.py}
   grid:          {command: [python3, grid.py], files: [grid.py]}
 image: host
+python: none                  # use the system's Python; upload no environment
 objective: {minimize: best}
 aggregate: {command: [python3, summarise.py], files: [summarise.py]}
 resources: {cpu: 250m, memory: 64Mi}

@@ -1,4 +1,4 @@
-"""From recordings to what the model sees."""
+"""Extracts model features from vibration recordings."""
 
 import numpy as np
 from numpy.typing import NDArray

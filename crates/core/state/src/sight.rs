@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{JobId, Name, Reason, Rejection, nearest};
+use prism_types::{JobId, MessageMarker, Name, Reason, Rejection, nearest};
 
 use crate::namespace::default_name;
 use crate::view::not_found;
@@ -287,7 +287,10 @@ impl State {
         let known = || self.namespaces.0.keys().filter(|name| sight.sees(name));
         let near = nearest(text, known().map(Name::as_str));
         let text: String = text.chars().take(80).collect();
-        let mut message = format!("there is no namespace {text:?}");
+        let mut message = format!(
+            "{missing} {text:?}",
+            missing = MessageMarker::NamespaceMissing
+        );
         if let Some(near) = near {
             message.push_str(&format!("; did you mean {near}"));
         } else if sight.only.is_some() {

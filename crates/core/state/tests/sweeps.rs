@@ -197,7 +197,7 @@ fn a_metric_that_does_not_come_is_told_of_while_beams_run() {
     assert!(told(&w).contains("did you mean accs?"), "{}", told(&w));
     w.finish_with(job, 0, 1, "{\"acc\": 0.5}");
     // Beam 0 may be the true best.
-    assert!(told(&w).starts_with("not all is well: beam 0"));
+    assert!(told(&w).starts_with("warning: beam 0"));
     w.check();
 }
 

@@ -13,6 +13,7 @@ mod id;
 mod inside;
 mod keyed;
 mod lease;
+mod marker;
 mod name;
 mod net;
 pub mod offer;
@@ -38,21 +39,19 @@ pub use id::{
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
 pub use keyed::{Detached, Keyed, is_default};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
+pub use marker::{MessageMarker, is_missing_mount, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
-pub use report::{
-    ExitStatus, KEPT_FROM, KILLED_MEANWHILE, LEFT_RUNNING, NOT_KEPT, OF_OUTPUTS, OUTLIVED_GRACE,
-    PROCESSES_HIT, RAN_OUT, RunReport, StopCause, exit_text, may_lack_work, signal_text,
-};
+pub use report::{ExitStatus, RunReport, StopCause, exit_text, may_lack_work, signal_text};
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
 pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};
 pub use telling::{
-    ERROR_PASSED, NO_MEMORY, error_in_output, passed_error, since_error, telling, telling_line,
-    telling_with, telling_words,
+    NO_MEMORY, error_in_output, passed_error, since_error, telling, telling_line, telling_with,
+    telling_words,
 };
 pub use time::{Millis, TimeMs, parse_duration};
 

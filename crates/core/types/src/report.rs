@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Reason, TimeMs};
+use crate::{MessageMarker, Millis, Reason, TimeMs};
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,34 +130,12 @@ impl RunReport {
     }
 }
 
-/// How the detail of a report begins to say that programs of the run were ended after its command.
-pub const LEFT_RUNNING: &str = "it ended and left";
-
-/// What the detail of a report says after a limit of processes, which a program sees only as an error of its own.
-pub const PROCESSES_HIT: &str = "processes and threads was hit";
-
-/// What a report says of a task that was asked to end and took too long.
-pub const OUTLIVED_GRACE: &str =
-    "what still ran at the end of its grace was killed (`grace:` gives more time to save)";
-
-/// What the detail of a report says of memory that was lacking for others too, whatever the run's own limit.
-pub const RAN_OUT: &str = "ran out";
-
-/// In a report's detail, before the places that the run's rules did not allow.
-pub const KEPT_FROM: &str = "`network` did not let it reach";
-
-/// In a report's detail, before why files were not kept.
-pub const OF_OUTPUTS: &str = "outputs: ";
-
-/// What the detail of a report says of a kill for memory that is not known to be why the run ended.
-pub const KILLED_MEANWHILE: &str = "the kernel killed a program for memory meanwhile";
-
-/// How a note in the detail of a run ends which says that its first output is not kept any more.
-pub const NOT_KEPT: &str = "were not kept (log limit)";
-
 /// Whether the detail of a run that ended well says that some of its work may not be done or kept, which its output does not show.
 pub fn may_lack_work(detail: &str) -> bool {
-    ["may be missing", "could not be kept", LEFT_RUNNING]
-        .iter()
-        .any(|said| detail.contains(said))
+    let markers = [
+        MessageMarker::MaybeMissing,
+        MessageMarker::NotSaved,
+        MessageMarker::LeftRunning,
+    ];
+    MessageMarker::any_in(&markers, detail)
 }

@@ -4,10 +4,17 @@ mod beside;
 mod marks;
 mod tools;
 
-use crate::{Reason, signal_text};
+use crate::{MessageMarker, Reason, signal_text};
 
 /// Before the last line of standard output, where that is added to the last words of standard error.
 const OUTPUT_ENDED: &str = "its output ended with: ";
+
+/// Notes that Prism puts on the line before a program's own output.
+const OWN_NOTES: [MessageMarker; 3] = [
+    MessageMarker::ProcessLimit,
+    MessageMarker::NetworkBlocked,
+    MessageMarker::OutputFiles,
+];
 
 /// The line of a program's last words that names the error. Empty if there is none.
 pub fn telling_line(text: &str) -> &str {
@@ -61,9 +68,6 @@ pub const NO_MEMORY: &[&str] = &[
     "error='Not enough space'",
     "insufficient memory for the Java Runtime",
 ];
-
-/// Before a [`passed_error`] in what is told of a task.
-pub const ERROR_PASSED: &str = "it ended with 0 after this on standard error: ";
 
 /// An error in the last words of a program that ended well, as a pipe or a script does after a step of it has failed.
 pub fn passed_error(text: &str) -> Option<&str> {
@@ -285,11 +289,7 @@ pub fn telling(reason: Option<Reason>, message: &str) -> &str {
 pub fn telling_with(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
     let told = match reason {
         Some(Reason::ExitCode | Reason::Signal) => match message.split_once('\n') {
-            Some((limit, said))
-                if [crate::PROCESSES_HIT, crate::KEPT_FROM, crate::OF_OUTPUTS]
-                    .iter()
-                    .any(|ours| limit.contains(ours)) =>
-            {
+            Some((limit, said)) if MessageMarker::any_in(&OWN_NOTES, limit) => {
                 format!("{}: {limit}", telling_words(said))
             }
             _ => telling_words(message),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use prism_types::MessageMarker;
 use rustix::fs::StatVfsMountFlags;
 
 use crate::container::in_container;
@@ -255,8 +256,12 @@ pub fn is_noexec(path: &Path) -> bool {
 
 /// What a plain process with its files beneath `data` may have lacked: a shell ends with 126 where it may not run a program.
 pub fn of_status(exit: prism_types::ExitStatus, data: &Path) -> Option<String> {
-    (exit == prism_types::ExitStatus::Code(126) && is_noexec(data))
-        .then(|| format!("its files are on a file system that is mounted noexec; {ELSEWHERE}"))
+    (exit == prism_types::ExitStatus::Code(126) && is_noexec(data)).then(|| {
+        format!(
+            "its files are on a file system that is {noexec}; {ELSEWHERE}",
+            noexec = MessageMarker::NoexecMount
+        )
+    })
 }
 
 /// Whether the root directory is another one than that of the mount namespace: then it is no mount of its own, or the first process has

@@ -249,7 +249,7 @@ fn furnish(proof: SingleThread, plan: &Plan<'_>) -> Result<(), String> {
         fs::create_dir(&shown)
             .and_then(|()| mounts::clone_tree(Path::new("/proc"), true))
             .and_then(|tree| tree.attach(&shown))
-            .map_err(|e| err("show /proc", e))?;
+            .map_err(|e| err("mount /proc", e))?;
     }
     std::env::set_current_dir(at)
         .and_then(|()| mounts::pivot_here())

@@ -9,8 +9,8 @@ use prism_api::{CandidateView, ExplainView};
 use prism_scheduler::{Explanation, Verdict};
 use prism_state::{Job, RemovedRecord, Sight, State};
 use prism_types::{
-    ExitStatus, JobId, JobState, Millis, NodeId, NodeState, Reason, Rejection, TaskState,
-    exit_text, telling_with,
+    ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
+    TaskState, exit_text, telling_with,
 };
 use serde_json::{Value, json};
 
@@ -286,7 +286,8 @@ async fn message(
     };
     let error = error.map_or(String::new(), |said| format!("; on standard error: {said}"));
     Some(format!(
-        "it has no result because it printed {printed} on standard output{error}"
+        "{no_result} because it printed {printed} on standard output{error}",
+        no_result = MessageMarker::NoResult
     ))
 }
 
@@ -338,13 +339,15 @@ async fn lately(app: &App, id: NodeId) -> Answered<String> {
     }
     if gone > 0 {
         text.push_str(&format!(
-            "; the node went offline {gone} times in the last hour"
+            "; the node went offline {gone} times in the {last_hour}",
+            last_hour = MessageMarker::RecentTrouble
         ));
     }
     if ended.failed > 0 {
         let (failed, completed) = (ended.failed, ended.completed);
         text.push_str(&format!(
-            "; in the last hour, {failed} tasks failed on this node and {completed} completed"
+            "; in the {last_hour}, {failed} tasks failed on this node and {completed} completed",
+            last_hour = MessageMarker::RecentTrouble
         ));
     }
     Ok(text)

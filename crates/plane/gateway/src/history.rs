@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key, events_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{JobId, JobState, NodeId, Reason, TaskRef, TaskState};
+use prism_types::{JobId, JobState, MessageMarker, NodeId, Reason, TaskRef, TaskState};
 
 use crate::app::App;
 use crate::refuse::Answered;
@@ -151,13 +151,17 @@ fn with_due_time(said: &str, task: &TaskView) -> String {
     let Some(due) = task.due.filter(|_| task.state == TaskState::Retrying) else {
         return without_retry(said).to_owned();
     };
-    format!("{}; tried again at {}", without_retry(said), due.utc())
+    format!(
+        "{}{retry} at {}",
+        without_retry(said),
+        due.utc(),
+        retry = MessageMarker::RetryDue
+    )
 }
 
 /// The event of a failure without when the next try was due.
 pub(crate) fn without_retry(said: &str) -> &str {
-    said.rsplit_once("; tried again")
-        .map_or(said, |(what, _when)| what)
+    MessageMarker::RetryDue.before(said).unwrap_or(said)
 }
 
 /// Tasks that are over, by where they ended.

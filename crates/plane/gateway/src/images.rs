@@ -10,7 +10,7 @@ use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
 use prism_link::NodeService;
 use prism_state::{NodeRecord, Subject};
-use prism_types::{Outcome, Reason};
+use prism_types::{MessageMarker, Outcome, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -99,7 +99,7 @@ pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Refusal> {
     let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
     let (first, mut refusal) = failed.into_iter().next()?;
-    let is_unread = refusal.rejection.message.contains("cannot open it");
+    let is_unread = MessageMarker::ImageUnreadable.is_in(&refusal.rejection.message);
     if done.is_empty() {
         // Who asks may have the file, on another machine or in another container.
         if is_unread {

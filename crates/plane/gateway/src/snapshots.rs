@@ -10,7 +10,7 @@ use prism_control::{Located, snapshot_namespace, snapshots_of};
 use prism_link::{NodeService, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{RemovedRecord, SandboxRecord, Sight, State, Subject};
-use prism_types::{Bytes, Name, NodeId, NodeState, Reason, SandboxState};
+use prism_types::{Bytes, MessageMarker, Name, NodeId, NodeState, Reason, SandboxState};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -325,7 +325,8 @@ async fn within_quota(
     Err(Refusal::new(
         Reason::Conflict,
         format!(
-            "quota of namespace {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
+            "{quota} {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots",
+            quota = MessageMarker::QuotaExceeded
         ),
     ))
 }

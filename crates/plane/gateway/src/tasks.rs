@@ -9,7 +9,7 @@ use prism_api::{Page, TaskView};
 use prism_spec::{BeamRow, Chosen, JobSpec, Work};
 use prism_state::{BLOCK, ResultRecord, decode_results_of, results_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{ExitStatus, JobId, TaskState, signal_text, telling_with};
+use prism_types::{ExitStatus, JobId, MessageMarker, TaskState, signal_text, telling_with};
 use serde_json::Value;
 
 use crate::app::App;
@@ -204,8 +204,9 @@ fn unsaid(record: &ResultRecord) -> String {
     match report.exit {
         ExitStatus::Code(code) => {
             format!(
-                "it ended with code {code}{}",
-                unless(" and printed nothing")
+                "{ended_with} code {code}{}",
+                unless(" and printed nothing"),
+                ended_with = MessageMarker::ExitCode
             )
         }
         ExitStatus::Signal(signal) => {

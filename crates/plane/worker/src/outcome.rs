@@ -9,7 +9,9 @@ use std::sync::{Mutex, PoisonError};
 
 use prism_link::{Stream, TaskOutcome};
 use prism_spec::Last;
-use prism_types::{NO_MEMORY, RunReport, StopCause, TaskRef, error_in_output, telling_line};
+use prism_types::{
+    MessageMarker, NO_MEMORY, RunReport, StopCause, TaskRef, error_in_output, telling_line,
+};
 
 use crate::logs;
 use crate::metrics::Wanted;
@@ -54,7 +56,10 @@ pub(crate) fn collect(
     {
         add(
             &mut report.detail,
-            &format!("it cannot be stopped early: {why}"),
+            &format!(
+                "it {cannot_stop}: {why}",
+                cannot_stop = MessageMarker::NoEarlyStop
+            ),
         );
     }
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
@@ -93,7 +98,11 @@ pub(crate) fn collect(
     if let Some(e) = unread.take() {
         add(
             &mut report.detail,
-            &format!("its result may be missing: its output could not be read: {e}"),
+            &format!(
+                "{its_result} {may_be_missing}: its output could not be read: {e}",
+                its_result = MessageMarker::ResultProblem,
+                may_be_missing = MessageMarker::MaybeMissing
+            ),
         );
     }
     TaskOutcome {
@@ -122,11 +131,8 @@ pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
 /// Says so where the end of an output looks like a result and is none.
 fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<String>) {
     let (what, passed_over) = match last {
-        Last::Object(found) => (
-            "its result is of an earlier line",
-            found.passed_over.clone(),
-        ),
-        Last::Broken(_) | Last::None => ("it has no result", None),
+        Last::Object(found) => (MessageMarker::EarlierResult, found.passed_over.clone()),
+        Last::Broken(_) | Last::None => (MessageMarker::NoResult, None),
     };
     let beside_text = beside_text.filter(|_| report.failure().is_none());
     let beside_text = beside_text
@@ -142,8 +148,11 @@ fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<St
         Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
         Last::Object(found) => {
             let bytes = found.text.len();
-            let why =
-                format!("its result is {bytes} bytes long, but at most {RESULT_MAX} are kept");
+            let why = format!(
+                "{its_result} is {bytes} bytes long, but at most {RESULT_MAX} {are_kept}",
+                its_result = MessageMarker::ResultProblem,
+                are_kept = MessageMarker::ResultTooLarge
+            );
             add(detail, &why);
             // A beam is ranked all the same.
             metric.and_then(|_| beam::small_fields(&found.text))
@@ -152,7 +161,8 @@ fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<St
             add(
                 detail,
                 &format!(
-                    "it has no result: the last line that looks like a JSON object is invalid: {why}"
+                    "{no_result}: the last line that looks like a JSON object is invalid: {why}",
+                    no_result = MessageMarker::NoResult
                 ),
             );
             None

@@ -14,7 +14,7 @@ prismctl explain e | grep 'task 1 completed:.*JSON object to standard error'"#);
 fn a_task_that_is_tried_again_has_its_error_in_its_row() {
     Server::start().bash(r#"echo '{job: a, command: cat lock, retries: 1, backoff: {initial: 1h30m, max: 2h}}' >a.yaml; prismctl job submit a.yaml
 has() { prismctl job results a --state retrying -o json | grep 'lock: No such file'; }; soon has
-prismctl explain a.0 | grep 'tried again at 2'
+prismctl explain a.0 | grep 'will retry at 2'
 fails 'prismctl explain a.0' prismctl job get a.0"#);
 }
 

@@ -69,7 +69,7 @@ fn the_last_failure_is_named_however_many_came_before() {
     server.ctl(&["job", "submit", &file, "--wait"]).expect(1);
     let said = server.ctl(&["explain", "import"]).expect(0).stdout;
     assert!(
-        said.contains("try 2") && !said.contains("; tried again"),
+        said.contains("try 2") && !said.contains("; will retry"),
         "{said}"
     );
 }

@@ -309,7 +309,10 @@ command: |
   echo "{'epoch': 1}"; echo "{'epoch': 9, 'model': deep net}""#;
     submitted(&server, text).expect(0);
     let said = server.ctl(&["job", "get", "epochs"]).expect(0).stdout;
-    assert!(said.contains("its result is of an earlier line"), "{said}");
+    assert!(
+        said.contains("its result comes from an earlier line"),
+        "{said}"
+    );
 }
 
 #[test]

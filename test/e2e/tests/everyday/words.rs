@@ -85,7 +85,10 @@ fn an_object_beside_text_is_said_not_to_count() {
         "job: last\ncommand: |\n  echo '{\"acc\": 0.1}'; echo 'Final: {\"acc\": 0.9} in 3 s'";
     submitted(&server, text).expect(0);
     let said = server.ctl(&["job", "get", "last"]).expect(0).stdout;
-    assert!(said.contains("its result is of an earlier line"), "{said}");
+    assert!(
+        said.contains("its result comes from an earlier line"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -259,7 +262,7 @@ same "$(prismctl job logs cut.0 2>&1)" half"#);
 fn an_error_is_told_after_a_hundred_others() {
     Server::start().place.bash(r#"echo '{job: many, array: 110, retries: 1, backoff: {initial: 1h, max: 1h}, concurrency: 1, command: "cat lock-{index}"}' >many.yaml
 prismctl job submit many.yaml
-for _ in $(seq 600); do prismctl explain many.109 >said; grep -q 'tried again' said && break; sleep 0.1; done
+for _ in $(seq 600); do prismctl explain many.109 >said; grep -q 'will retry' said && break; sleep 0.1; done
 grep 'lock-109: No such file' said"#);
 }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use prism_types::{NodeId, NodeNo, OUTLIVED_GRACE, Reason, TaskState};
+use prism_types::{
+    MessageMarker, NodeId, NodeNo, Reason, StopCause, TaskState, reword_mount_failure,
+};
 
 use super::draft::Draft;
 use super::objective;
@@ -50,10 +52,14 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
             keep_reached(d, r, &kept);
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
-                if r.report.detail.contains(OUTLIVED_GRACE) && job.record().message.is_empty() {
+                if MessageMarker::GraceExceeded.is_in(&r.report.detail)
+                    && job.record().message.is_empty()
+                {
                     job.record_mut().message = format!(
-                        "{DOUBT}a drain stopped attempt {} of task {index}, and {OUTLIVED_GRACE}",
-                        cell.attempt
+                        "{warning}a drain stopped attempt {} of task {index}, and {killed}",
+                        cell.attempt,
+                        warning = MessageMarker::JobWarning,
+                        killed = MessageMarker::GraceExceeded
                     );
                 }
             }
@@ -115,6 +121,12 @@ fn to_record(d: &Draft<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord {
         true => Arc::clone(&r.stderr_tail),
         false => tail(&r.stderr_tail, STDERR_TAIL_MAX).into(),
     };
+    let mut report = r.report.clone();
+    if report.cause == StopCause::StartFailed
+        && let Some(detail) = reword_mount_failure(&report.detail)
+    {
+        report.detail = detail;
+    }
     ResultRecord {
         index: r.task.index,
         attempt: r.task.attempt,
@@ -122,7 +134,7 @@ fn to_record(d: &Draft<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord {
         state: TaskState::Running,
         reason: None,
         recorded: d.now,
-        report: r.report.clone(),
+        report,
         result: result.cloned(),
         stderr_tail,
         output: r.output.clone(),
@@ -136,24 +148,25 @@ fn tail(text: &str, max: usize) -> &str {
     from.map_or("", |from| &text[from..])
 }
 
-/// How a job tells that one of its tasks completed and may lack something all the same.
-pub(super) const DOUBT: &str = "not all is well: ";
-
 /// Says so where people look first, which is not always the task itself.
 fn note_doubt(d: &mut Draft<'_>, r: &TaskResult) {
     let detail = &r.report.detail;
     let lacks = [
-        "it has no result",
-        "its result is of an earlier line",
-        "are kept",
-        "cannot be stopped early",
-        prism_types::ERROR_PASSED,
+        MessageMarker::NoResult,
+        MessageMarker::EarlierResult,
+        MessageMarker::ResultTooLarge,
+        MessageMarker::NoEarlyStop,
+        MessageMarker::IgnoredError,
     ];
-    if !prism_types::may_lack_work(detail) && !lacks.iter().any(|said| detail.contains(said)) {
+    if !prism_types::may_lack_work(detail) && !MessageMarker::any_in(&lacks, detail) {
         return;
     }
     let Some(job) = d.job(r.task.job) else { return };
     if job.record().message.is_empty() {
-        job.record_mut().message = format!("{DOUBT}task {}: {detail}", r.task.index);
+        job.record_mut().message = format!(
+            "{warning}task {}: {detail}",
+            r.task.index,
+            warning = MessageMarker::JobWarning
+        );
     }
 }

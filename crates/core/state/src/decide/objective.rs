@@ -3,22 +3,17 @@
 use std::sync::Arc;
 
 use prism_spec::{Objective, SweepWork};
-use prism_types::{JobId, Reason, TaskState};
+use prism_types::{JobId, MessageMarker, Reason, TaskState};
 use serde_json::Value;
 
 use super::diverged;
 use super::draft::Draft;
-use super::finish::DOUBT;
 use super::job_draft::JobDraft;
 use crate::sweep::compare;
 use crate::{Best, ResultRecord, Subject};
 
-/// How a sweep tells that its metric has not come yet.
-pub(super) const NO_BEST: &str = "no best yet: ";
 /// How it tells of a beam that has no such field.
 const PRINTED: &str = "it printed";
-/// How a node tells that it could not look at all that a beam printed.
-const MISSING: &str = "may be missing";
 /// Fields of a result that are named where the metric is not among them.
 const NAMED_MAX: usize = 8;
 
@@ -140,7 +135,7 @@ fn no_value(
     }
     let detail = &record.report.detail;
     let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
-        _ if detail.contains(MISSING) => detail.clone(),
+        _ if MessageMarker::MaybeMissing.is_in(detail) => detail.clone(),
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
             "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
             printed(object, &objective.metric)
@@ -157,8 +152,15 @@ fn no_value(
     };
     let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
     let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
-    let lead = if has_best { DOUBT } else { NO_BEST };
-    Some(format!("{lead}beam {index}{runner} is over, but {printed}"))
+    let lead = if has_best {
+        MessageMarker::JobWarning
+    } else {
+        MessageMarker::NoBestYet
+    };
+    Some(format!(
+        "{lead}beam {index}{runner} {finished_but} {printed}",
+        finished_but = MessageMarker::BeamWithoutValue
+    ))
 }
 
 fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
@@ -171,11 +173,13 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
             by_value.then(new.index.cmp(&best.index)).is_lt()
         });
     if better {
-        if job.record().cancel.is_none() && job.record().message.starts_with(NO_BEST) {
+        if job.record().cancel.is_none() && MessageMarker::NoBestYet.starts(&job.record().message) {
             let message = &mut job.record_mut().message;
-            *message = match !message.contains(" is null, ") && message.contains(" is over, but ") {
-                true => message.replacen(NO_BEST, DOUBT, 1),
-                false => String::new(),
+            let still_applies = MessageMarker::BeamWithoutValue.is_in(message)
+                && !MessageMarker::NullMetric.is_in(message);
+            *message = match MessageMarker::NoBestYet.after(message) {
+                Some(rest) if still_applies => format!("{}{rest}", MessageMarker::JobWarning),
+                _ => String::new(),
             };
         }
         job.sweep_mut().best = Some(new);
@@ -190,6 +194,10 @@ fn printed(result: &Value, metric: &str) -> String {
         );
     };
     if let Some(value) = fields.get(metric) {
+        if value.is_null() {
+            let is_null = MessageMarker::NullMetric;
+            return format!("its {metric}{is_null}which is not a number");
+        }
         let value: String = value.to_string().chars().take(60).collect();
         return format!("its {metric} is {value}, which is not a number");
     }
@@ -211,7 +219,8 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
         && job.sweep().is_none_or(|s| s.best.is_none())
     {
         job.record_mut().message = format!(
-            "{NO_BEST}beams timed out; replace `timeout` with `early_stop: {{after: {time}}}` to keep each beam's result so far"
+            "{no_best}beams timed out; replace `timeout` with `early_stop: {{after: {time}}}` to keep each beam's result so far",
+            no_best = MessageMarker::NoBestYet
         );
     }
 }

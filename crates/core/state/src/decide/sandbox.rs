@@ -10,7 +10,9 @@
 use std::sync::Arc;
 
 use prism_spec::SandboxSpec;
-use prism_types::{NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs};
+use prism_types::{
+    MessageMarker, NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs,
+};
 
 use super::draft::Draft;
 use crate::sandbox::DELETED;
@@ -87,8 +89,9 @@ fn admit(d: &Draft<'_>, spec: &SandboxSpec) -> Result<(), Rejection> {
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(
-                "quota of namespace {}: sandboxes {living} of {most} in use; delete some or try again later",
-                spec.namespace
+                "{quota} {}: sandboxes {living} of {most} in use; delete some or try again later",
+                spec.namespace,
+                quota = MessageMarker::QuotaExceeded
             ),
         ));
     }

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
+use prism_types::{JobId, JobState, MessageMarker, Name, NodeNo, Reason, TaskRef, TaskState};
 
+use super::best_of;
 use super::draft::Draft;
-use super::{best_of, finish};
 use crate::job::{aggregate_of, beams_over};
 use crate::{Action, Finish, JobRecord, Subject};
 
@@ -100,11 +100,11 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
     record.paused = false;
     record.message = record
         .message
-        .replacen(super::objective::NO_BEST, "no best: ", 1);
+        .replacen(MessageMarker::NoBestYet.as_str(), "no best: ", 1);
     if state == JobState::Completed && completed < tasks && record.message.is_empty() {
         record.message = format!("{} beams were skipped on request", tasks - completed);
     }
-    let is_told = !record.message.is_empty() && !record.message.starts_with(finish::DOUBT);
+    let is_told = !record.message.is_empty() && !MessageMarker::JobWarning.starts(&record.message);
     if !is_told && state != JobState::Completed {
         record.message = format!("{completed} of {tasks} tasks completed, {failed} failed");
         if let cancelled @ 1.. = tasks - completed - failed {

@@ -2,8 +2,8 @@
 
 use prism_spec::JobSpec;
 use prism_types::{
-    ExitStatus, JobId, Millis, NodeId, NodeNo, Reason, RunReport, StopCause, TaskRef, TaskState,
-    TimeMs,
+    ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunReport, StopCause,
+    TaskRef, TaskState, TimeMs,
 };
 
 use super::draft::Draft;
@@ -144,9 +144,8 @@ pub(super) fn lost(
 
 /// Whether its node lacked the path of a volume, and another is left to try. Nothing has run, so that uses up no retry.
 fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, detail: &str) -> bool {
-    let is_lacking = |volume: &prism_spec::VolumeSpec| {
-        detail.contains(&format!("show {}: No such file", volume.path))
-    };
+    let is_lacking =
+        |volume: &prism_spec::VolumeSpec| prism_types::is_missing_mount(detail, &volume.path);
     let mut able = state.nodes().filter(|node| {
         node.is_open()
             && spec.resources.fits(&node.record.capacity)
@@ -189,7 +188,11 @@ pub(super) fn failed(
         cell.attempt,
     );
     job.set(index, cell.retrying(why, now.after(wait)));
-    let message = format!("attempt {}: {detail}; tried again in {wait}", cell.attempt);
+    let message = format!(
+        "attempt {}: {detail}{retry} in {wait}",
+        cell.attempt,
+        retry = MessageMarker::RetryDue
+    );
     failure_event(d, id, index, "task.retrying", why, message);
 }
 
@@ -236,8 +239,8 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
         .sweep()
         .is_some_and(|sweep| sweep.finish == crate::Finish::Now)
     {
-        true => "it was cut off when its sweep finished",
-        false => "it lagged behind others",
+        true => format!("it {} when its sweep finished", MessageMarker::BeamCutOff),
+        false => format!("it {} others", MessageMarker::BeamLagged),
     };
     let detail = &mut record.report.detail;
     let between = if detail.is_empty() { "" } else { "; " };
@@ -274,7 +277,7 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
         (Reason::Signal, ExitStatus::Signal(n)) => {
             format!("killed by {}", prism_types::signal_text(n))
         }
-        (Reason::OutOfMemory, _) if report.detail.contains(prism_types::RAN_OUT) => {
+        (Reason::OutOfMemory, _) if MessageMarker::SharedMemoryLimit.is_in(&report.detail) => {
             "killed by a memory shortage".to_owned()
         }
         (Reason::OutOfMemory, _) => "hit its memory limit".to_owned(),

@@ -29,7 +29,7 @@ fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, Tree)> {
 pub fn open(launch: &Launch) -> Step<Devices> {
     let files = launch
         .devices()
-        .map(|path| open_one(path).step(format_args!("show {}", path.display())));
+        .map(|path| open_one(path).step(format_args!("mount {}", path.display())));
     let sys = || -> io::Result<Tree> {
         // An ordinary account cannot leave out what is mounted beneath.
         let mut tree = mounts::clone_tree(Path::new("/sys"), false)
@@ -40,7 +40,7 @@ pub fn open(launch: &Launch) -> Step<Devices> {
     let is_amd = launch.devices().any(|path| path == Path::new("/dev/kfd"));
     Ok(Devices {
         files: files.collect::<Step<_>>()?,
-        sys: is_amd.then(sys).transpose().step("show /sys")?,
+        sys: is_amd.then(sys).transpose().step("mount /sys")?,
     })
 }
 

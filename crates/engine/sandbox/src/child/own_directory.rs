@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 
 use prism_runtime::{Launch, Program, Volume};
+use prism_types::MessageMarker;
 
 use super::{Named, Step, program};
 use crate::short_path;
@@ -76,7 +77,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
 
 /// A volume for a process that sees the machine as it is: a link in its working directory. That it is to be read only binds nobody there.
 fn show(volume: &Volume, work: &Path) -> Step<()> {
-    let named = format_args!("show {}", volume.path.display());
+    let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
     fs::metadata(&volume.path).step(named)?;
     let Ok(beneath) = volume.at.strip_prefix(program::DEFAULT_DIRECTORY) else {
         let leads_there = || fs::canonicalize(&volume.at).is_ok_and(|real| real == volume.path);

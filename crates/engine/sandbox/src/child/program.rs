@@ -11,6 +11,7 @@ use std::path::{Component, Path};
 
 use prism_runtime::{InlineFile, Program};
 use prism_sys::{process, stdio};
+use prism_types::MessageMarker;
 
 use super::{Named, Stdio, Step, WAKE};
 use crate::hints;
@@ -112,8 +113,9 @@ pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> String 
     match error.raw_os_error() {
         Some(libc::ENOENT) => missing(name, path, dir),
         Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => format!(
-            "program is not executable: {name} is on a file system mounted noexec; {}",
-            hints::ELSEWHERE
+            "program is not executable: {name} is on a file system {noexec}; {}",
+            hints::ELSEWHERE,
+            noexec = MessageMarker::NoexecMount
         ),
         Some(libc::EACCES) if is_closed_to_others(name, path, dir) => format!(
             "program is not executable: {name} must be accessible to all users to run in a sandbox: run chmod -R o+rX on its installation directory"
@@ -148,7 +150,7 @@ fn places<'a>(
 
 /// The reason of a program that is not there.
 pub fn not_found(name: &str) -> String {
-    format!("program not found: {name}")
+    format!("{missing}{name}", missing = MessageMarker::ProgramNotFound)
 }
 
 /// What was not found: the program, or what it needs to be started.
@@ -181,7 +183,8 @@ fn missing(name: &str, path: &str, from: &Path) -> String {
                 .unwrap_or_default();
             let target = target.display();
             return format!(
-                "program not found: {name} is a link to {target}, which does not exist"
+                "{missing}{name} is a link to {target}, which does not exist",
+                missing = MessageMarker::ProgramNotFound
             );
         }
     }
@@ -197,7 +200,8 @@ fn missing(name: &str, path: &str, from: &Path) -> String {
     }
     let interpreter = interpreter.split_whitespace().next().unwrap_or_default();
     format!(
-        "program not found: {interpreter}, which is the #! interpreter of {name}; a sandbox sees only the host's /usr or its image"
+        "{missing}{interpreter}, which is the #! interpreter of {name}; a sandbox sees only the host's /usr or its image",
+        missing = MessageMarker::ProgramNotFound
     )
 }
 

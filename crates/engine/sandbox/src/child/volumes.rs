@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
 use prism_sys::mounts::{self, Tree};
+use prism_types::MessageMarker;
 
 use super::program::DEFAULT_DIRECTORY;
 use super::{Context, Named, Place, Step};
@@ -27,7 +28,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
     let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
     let mut sources = Vec::new();
     for volume in launch.volumes() {
-        let named = format_args!("show {}", volume.path.display());
+        let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
         let found = fs::metadata(&volume.path).step(named)?;
         if ctx.template.owners != Owners::Same {
             check_owner(&volume, &found)?;
@@ -56,7 +57,11 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
 
 /// The mounts beneath a volume, upper ones first, each as a volume.
 fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Volume>> {
-    let mut points = mounts::beneath(top).step(format_args!("show {}", top.display()))?;
+    let mut points = mounts::beneath(top).step(format_args!(
+        "{}{}",
+        MessageMarker::MountSource,
+        top.display()
+    ))?;
     points.sort();
     points.dedup();
     let mut parts = Vec::new();
@@ -64,7 +69,15 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
         let flags = match rustix::fs::statvfs(&path).map_err(io::Error::from) {
             // Another mount covers it. One that is left out for another error would look like an empty folder.
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-            found => found.step(format_args!("show {}", path.display()))?.f_flag,
+            found => {
+                found
+                    .step(format_args!(
+                        "{}{}",
+                        MessageMarker::MountSource,
+                        path.display()
+                    ))?
+                    .f_flag
+            }
         };
         let is_named_so = launch
             .volumes()
@@ -83,7 +96,7 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
 }
 
 fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {
-    let named = format_args!("show {}", volume.path.display());
+    let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
     let found = fs::metadata(&volume.path).step(named)?;
     let mut tree = mounts::clone_tree(&volume.path, false).step(named)?;
     if let Err(refused) = tree.restrict(volume.read_only, ids) {
@@ -137,7 +150,7 @@ pub fn show(sources: &[Source], root: &Path) -> Step<()> {
     let mut places = Vec::new();
     for source in sources {
         let at = &source.volume.at;
-        let named = format_args!("show {} at {}", source.volume.path.display(), at.display());
+        let named = format_args!("mount {} at {}", source.volume.path.display(), at.display());
         let target = make_place(root, at, source.is_folder).step(named)?;
         source.tree.attach(&target).step(named)?;
         places.push(target);
@@ -147,7 +160,7 @@ pub fn show(sources: &[Source], root: &Path) -> Step<()> {
     placed.sort_by_key(|(source, _)| &source.volume.path);
     for (inner, from) in placed.iter().filter(|(source, _)| source.volume.read_only) {
         for (outer, top) in placed.iter().filter(|(source, _)| !source.volume.read_only) {
-            let named = format_args!("show {} read-only", inner.volume.path.display());
+            let named = format_args!("mount {} read-only", inner.volume.path.display());
             lay_over((&outer.volume.path, top), (&inner.volume.path, from)).step(named)?;
         }
     }

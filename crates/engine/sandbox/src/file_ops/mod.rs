@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use prism_runtime::{Entry, EntryKind, RuntimeError, Saved};
 use prism_sys::beneath::remove_tree;
-use prism_types::TimeMs;
+use prism_types::{MessageMarker, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, FileError, RootDir, WriteOptions};
@@ -282,13 +282,15 @@ fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
     let is_weak_root = knows_users() && !crate::supervisor::has_powers_over_files();
     RuntimeError::Unsupported(match is_weak_root {
         true => format!(
-            "files of other users stay on disk because root lacks the capabilities to \
+            "{files_stay} on disk because root lacks the capabilities to \
              remove them; add those (docker run --cap-add=DAC_OVERRIDE \
-             --cap-add=FOWNER) and run: rm -r '{word}'"
+             --cap-add=FOWNER) and run: rm -r '{word}'",
+            files_stay = MessageMarker::ForeignFiles
         ),
         false => format!(
-            "files created as another user (for example with sudo) cannot be removed by this account; {}: sudo rm -r '{word}'",
-            crate::hints::where_it_ran()
+            "files created as another user (for example with sudo) cannot be removed {by_account}; {}: sudo rm -r '{word}'",
+            crate::hints::where_it_ran(),
+            by_account = MessageMarker::ForeignOwner
         ),
     })
 }

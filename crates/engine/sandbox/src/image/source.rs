@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prism_sys::beneath::{open_beneath, reopen};
+use prism_types::MessageMarker;
 use rustix::fs::{FileType, Mode, OFlags};
 
 use super::error::{ArchiveError, ImageError, Refusal};
@@ -54,14 +55,28 @@ impl Source {
     ) -> Result<Self, ImageError> {
         let label = path.display().to_string();
         let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-            .map_err(|error| ImageError::layout(&label, format!("cannot open it: {error}")))?;
+            .map_err(|error| {
+                ImageError::layout(
+                    &label,
+                    format!(
+                        "{cannot_open}: {error}",
+                        cannot_open = MessageMarker::ImageUnreadable
+                    ),
+                )
+            })?;
         let stat = rustix::fs::fstat(&handle)
             .map_err(|error| ImageError::layout(&label, format!("cannot stat it: {error}")))?;
         let content = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Directory => Content::Directory(handle),
             FileType::RegularFile => {
                 let file = reopen(&handle, OFlags::RDONLY).map_err(|error| {
-                    ImageError::layout(&label, format!("cannot open it: {error}"))
+                    ImageError::layout(
+                        &label,
+                        format!(
+                            "{cannot_open}: {error}",
+                            cannot_open = MessageMarker::ImageUnreadable
+                        ),
+                    )
                 })?;
                 archive(file, limits, spool, &label)?
             }
@@ -107,15 +122,30 @@ impl Source {
         let handle = match open_beneath(root, name.as_ref(), flags, Mode::empty()) {
             Ok(handle) => handle,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(self.wrong(name, format!("cannot open it: {error}"))),
+            Err(error) => {
+                return Err(self.wrong(
+                    name,
+                    format!(
+                        "{cannot_open}: {error}",
+                        cannot_open = MessageMarker::ImageUnreadable
+                    ),
+                ));
+            }
         };
         let stat = rustix::fs::fstat(&handle)
             .map_err(|error| self.wrong(name, format!("cannot stat it: {error}")))?;
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
             return Err(self.wrong(name, "not a regular file (links are not followed)"));
         }
-        let file = reopen(&handle, OFlags::RDONLY)
-            .map_err(|error| self.wrong(name, format!("cannot open it: {error}")))?;
+        let file = reopen(&handle, OFlags::RDONLY).map_err(|error| {
+            self.wrong(
+                name,
+                format!(
+                    "{cannot_open}: {error}",
+                    cannot_open = MessageMarker::ImageUnreadable
+                ),
+            )
+        })?;
         let size = u64::try_from(stat.st_size).unwrap_or_default();
         Ok(Some(Slice::new(Arc::new(file), 0, size)))
     }

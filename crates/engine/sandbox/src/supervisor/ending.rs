@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process::Ended;
 use prism_sys::table::State;
-use prism_types::{GRACE, KILLED_MEANWHILE, Millis, RunId, RunReport, StopCause};
+use prism_types::{GRACE, MessageMarker, Millis, RunId, RunReport, StopCause};
 
 use super::limits;
 use super::output::{Flow, Segments, Stream};
@@ -122,8 +122,8 @@ impl Supervisor {
             }
         }
         if let Kind::Exec(parent) = run.kind {
-            let tells_of_kill =
-                report.detail.contains(KILLED_MEANWHILE) && self.may_be_victim(&run, &report);
+            let tells_of_kill = MessageMarker::ProcessKilled.is_in(&report.detail)
+                && self.may_be_victim(&run, &report);
             if report.cause == StopCause::OutOfMemory || tells_of_kill {
                 self.blame_no_other(parent);
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process;
 use prism_sys::table::State;
-use prism_types::LEFT_RUNNING;
+use prism_types::MessageMarker;
 
 use super::killing::orphans_of;
 use super::run::Kind;
@@ -99,7 +99,8 @@ fn told(rest: &[u32]) -> String {
         n => (format!("{n} programs"), "were"),
     };
     format!(
-        "{LEFT_RUNNING} {many} running ({}), which {they} stopped: use `wait` in the script to wait for background processes",
-        names.join(", ")
+        "{left} {many} running ({}), which {they} stopped: use `wait` in the script to wait for background processes",
+        names.join(", "),
+        left = MessageMarker::LeftRunning
     )
 }

@@ -1,6 +1,6 @@
 //! Describes the limits that a run hit and its usage in the run report.
 
-use prism_types::{ExitStatus, KILLED_MEANWHILE, MilliCpu, Millis, RAN_OUT, RunReport, StopCause};
+use prism_types::{ExitStatus, MessageMarker, MilliCpu, Millis, RunReport, StopCause};
 
 use super::output::Stream;
 use super::run::{Kind, Run};
@@ -37,15 +37,16 @@ pub fn name_them(
         notes.push(format!("exceeded its time limit of {limit}"));
     }
     if run.outlived_grace {
-        notes.push(prism_types::OUTLIVED_GRACE.to_owned());
+        notes.push(MessageMarker::GraceExceeded.to_string());
     }
     notes.extend(SharedLimits::told(run.hits, report));
     let is_of_others = outcome.out_of_memory && outcome.within_limit;
     if report.cause == StopCause::OutOfMemory && is_of_others {
         notes.push(format!(
-            "the node, account or container {RAN_OUT} of memory; this run used {} of its {} limit",
+            "the node, account or container {ran_out} of memory; this run used {} of its {} limit",
             size(report.memory_peak),
-            size(memory)
+            size(memory),
+            ran_out = MessageMarker::SharedMemoryLimit
         ));
     } else if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
@@ -56,7 +57,11 @@ pub fn name_them(
         };
         notes.push(format!("limit {}, peak {peak}{others}", size(memory)));
     } else if outcome.out_of_memory {
-        notes.push(format!("{KILLED_MEANWHILE}; the limit is {}", size(memory)));
+        notes.push(format!(
+            "{killed}; the limit is {}",
+            size(memory),
+            killed = MessageMarker::ProcessKilled
+        ));
     }
     let limit = run.limits.memory.0;
     let reached = outcome.peak.is_some_and(|peak| peak >= limit - limit / 100);
@@ -69,7 +74,7 @@ pub fn name_them(
     if run.had_all_pids {
         notes.push(format!(
             "the limit of {pids} {}",
-            prism_types::PROCESSES_HIT
+            MessageMarker::ProcessLimit
         ));
     }
     if outcome.pids_refused > 0 {
@@ -81,14 +86,15 @@ pub fn name_them(
             1 => "once".to_owned(),
             n => format!("{n} times"),
         };
-        notes.push(format!("{limit} {} {times}", prism_types::PROCESSES_HIT));
+        notes.push(format!("{limit} {} {times}", MessageMarker::ProcessLimit));
         // The kernel counts a refusal here too where a group above has less room.
         let is_less = |free: u64| free < u64::from(pids);
         if cgroup::free_processes().is_some_and(is_less)
             && let Some(all) = cgroup::SharedLimit::processes().limit
         {
             notes.push(format!(
-                "the more likely cause is the shared limit of {all} for this account, service or container (TasksMax)"
+                "the more likely cause is the shared limit of {all} for this account, service or container {setting}",
+                setting = MessageMarker::LikelySharedLimit
             ));
         }
     }
@@ -165,7 +171,8 @@ fn refused_memory(report: &RunReport, limit: u64) -> Option<String> {
     (near && report.cause == StopCause::None).then(|| {
         let (peak, limit) = (size(report.memory_peak), size(limit));
         format!(
-            "a process reached {peak}; allocations fail above {limit} per process, so some output may be missing"
+            "a process reached {peak}; allocations fail above {limit} per process, so some output {may_be_missing}",
+            may_be_missing = MessageMarker::MaybeMissing
         )
     })
 }
@@ -204,7 +211,7 @@ pub fn cut(stream: &Stream) -> Option<String> {
         format!(
             "the first {dropped} of {all} bytes of {} {}",
             stream.name(),
-            prism_types::NOT_KEPT
+            MessageMarker::LogTruncated
         )
     })
 }

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use prism_faults::point;
 use prism_runtime::{RuntimeError, first_wanted, readers_file};
+use prism_types::MessageMarker;
 
 use super::leases::boot_now;
 
@@ -343,7 +344,10 @@ impl Segments {
     fn fail(&mut self, error: &io::Error) {
         if self.trouble.is_none() {
             let (name, dir) = (self.name, self.dir.display());
-            let trouble = format!("some of {name} could not be kept in {dir}: {error}");
+            let trouble = format!(
+                "some of {name} {not_saved} in {dir}: {error}",
+                not_saved = MessageMarker::NotSaved
+            );
             super::say(&trouble);
             self.trouble = Some(trouble);
         }

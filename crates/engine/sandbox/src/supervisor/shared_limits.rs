@@ -1,7 +1,7 @@
 //! Attributes OOM kills and failed forks in an enclosing cgroup to the runs active at the time,
 //! because the kernel does not count them per run.
 
-use prism_types::{ExitStatus, RAN_OUT, RunReport, StopCause};
+use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause};
 
 use super::limits::size;
 use super::state::Supervisor;
@@ -57,9 +57,10 @@ impl SharedLimits {
                 None => "the node's memory".to_owned(),
             };
             notes.push(match report.cause {
-                StopCause::OutOfMemory => format!("{memory} {RAN_OUT}"),
+                StopCause::OutOfMemory => format!("{memory} {}", MessageMarker::SharedMemoryLimit),
                 _ => format!(
-                    "{memory} ran out and the kernel killed a process; if it belonged to this run, some results may be missing"
+                    "{memory} ran out and the kernel killed a process; if it belonged to this run, some results {may_be_missing}",
+                    may_be_missing = MessageMarker::MaybeMissing
                 ),
             });
         }
@@ -68,9 +69,13 @@ impl SharedLimits {
             && failed
             && let Some(limit) = SharedLimit::processes().limit
         {
+            let was_hit = match crate::in_container() {
+                true => MessageMarker::ContainerLimit.to_string(),
+                false => format!("account {}", MessageMarker::AccountLimit),
+            };
             notes.push(format!(
-                "the limit of {limit} processes and threads for {} was hit",
-                whose()
+                "the limit of {limit} {} for this {was_hit}",
+                MessageMarker::AnyProcessLimit
             ));
         }
         notes

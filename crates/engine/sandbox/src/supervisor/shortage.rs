@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use prism_runtime::{Exec, Launch, Observed};
-use prism_types::{RunId, RunReport, StopCause};
+use prism_types::{MessageMarker, RunId, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::run::{Kind, Phase};
@@ -233,8 +233,9 @@ impl Supervisor {
         }
         if self.is_at_own_limit(&asked) {
             report.detail = format!(
-                "{}: this sandbox has reached its limit of processes and threads; stop some, or create a sandbox with a higher `pids` limit",
-                step_of(&report.detail)
+                "{}: this sandbox has reached its limit of {processes}; stop some, or create a sandbox with a higher `pids` limit",
+                step_of(&report.detail),
+                processes = MessageMarker::AnyProcessLimit
             );
             return Some(over);
         }
@@ -276,7 +277,8 @@ impl Supervisor {
         let limit = match lack {
             Lack::Processes => match self.most_processes() {
                 Some(most) if self.processes().0 >= most - most / 4 => format!(
-                    "this account has reached its limit of {most} processes and threads (`ulimit -u`); stop some, or raise the limit"
+                    "this account has reached its limit of {most} {processes} (`ulimit -u`); stop some, or raise the limit",
+                    processes = MessageMarker::AnyProcessLimit
                 ),
                 _ => "the node, container or service has reached its limit of processes and \
                  threads; stop some, or raise the limit (docker run --pids-limit, or the \

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use prism_sys::process::Ended;
+use prism_types::MessageMarker;
 
 use super::state::{Alarm, Supervisor};
 use crate::procfs;
@@ -82,9 +83,10 @@ fn told(survivors: &[u32]) -> String {
         n => format!(" and {n} more"),
     };
     format!(
-        "processes started as another user ({}{more}) cannot be killed by this account and are still running; {}: sudo kill {}",
+        "processes started as another user ({}{more}) cannot be killed {by_account} and are still running; {}: sudo kill {}",
         names.join(", "),
         crate::hints::where_it_ran(),
-        numbers.join(" ")
+        numbers.join(" "),
+        by_account = MessageMarker::ForeignOwner
     )
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prism_link::Stream;
 use prism_spec::{Last, MetricScanner};
-use prism_types::{RunReport, StopCause};
+use prism_types::{MessageMarker, RunReport, StopCause};
 
 use super::{RESULT_MAX, in_ends};
 use crate::logs;
@@ -100,7 +100,8 @@ pub(super) fn value_lost(
     }
     logs::first_kept(dir, Stream::Stdout).filter(|from| *from > 0)?;
     Some(format!(
-        "its {metric} may be missing because early output was dropped: print it last, or send other output to standard error"
+        "its {metric} {may_be_missing} because early output was dropped: print it last, or send other output to standard error",
+        may_be_missing = MessageMarker::MaybeMissing
     ))
 }
 
@@ -117,7 +118,8 @@ pub(super) fn passed_over(
         prism_spec::last_beside_text(output, metric).filter(|(_, value)| differs(value))
     {
         return Some(format!(
-            "its last {metric} may be missing: a JSON object must be on a line of its own, but found: {line}"
+            "its last {metric} {may_be_missing}: a JSON object must be on a line of its own, but found: {line}",
+            may_be_missing = MessageMarker::MaybeMissing
         ));
     }
     let number = serde_json::from_str(result)
@@ -126,7 +128,8 @@ pub(super) fn passed_over(
     if let Some(line) = number.and_then(|number| prism_spec::last_in_words(output, metric, number))
     {
         return Some(format!(
-            "a later line has a different {metric}, which does not count because the line is not a JSON object: {line}"
+            "a later line has a different {metric}, which {is_ignored} because the line is not a JSON object: {line}",
+            is_ignored = MessageMarker::MetricIgnored
         ));
     }
     // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.
@@ -146,6 +149,7 @@ pub(super) fn passed_over(
         .or_else(|| prism_spec::last_with(errors, metric))
         .filter(differs)?;
     Some(format!(
-        "the {metric} of {value} on its standard error does not count; if that is its final score, print it on standard output"
+        "the {metric} of {value} on its standard error {is_ignored}; if that is its final score, print it on standard output",
+        is_ignored = MessageMarker::MetricIgnored
     ))
 }

@@ -1,7 +1,7 @@
 //! Derives notes from the standard error of a task that succeeded or was stopped on request.
 
 use prism_spec::Last;
-use prism_types::{ERROR_PASSED, ExitStatus, RunReport, StopCause, passed_error, telling_words};
+use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause, passed_error, telling_words};
 
 /// Fields by which a line of a log is told from a result.
 const OF_LOGS: [&str; 5] = [
@@ -19,15 +19,21 @@ pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> O
         // Above that a shell tells of the signal.
         (StopCause::Requested, ExitStatus::Code(code @ 1..128)) => {
             let told: String = telling_words(&last_words()).chars().take(300).collect();
-            Some(format!("it ended with code {code}: {told}"))
+            Some(format!(
+                "{ended_with} code {code}: {told}",
+                ended_with = MessageMarker::ExitCode
+            ))
         }
         (StopCause::None, ExitStatus::Code(0)) => {
             let words = last_words();
             if report.stdout_bytes == 0 && has_result(&words) {
-                return Some("it has no result: it printed its JSON object to standard error, but results are read only from standard output".to_owned());
+                return Some(format!(
+                    "{}: it printed its JSON object to standard error, but results are read only from standard output",
+                    MessageMarker::NoResult
+                ));
             }
             let error: String = passed_error(&words)?.chars().take(200).collect();
-            Some(format!("{ERROR_PASSED}{error}"))
+            Some(format!("{}{error}", MessageMarker::IgnoredError))
         }
         _ => None,
     }

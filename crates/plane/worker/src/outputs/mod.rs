@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use prism_content::{entries, private_dir, replace};
 use prism_spec::{JobSpec, Manifest, Outputs, Piece, limits};
-use prism_types::{ExitStatus, JobId, Name, OF_OUTPUTS, Reason, RunReport, TaskRef};
+use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunReport, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
@@ -73,22 +73,30 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         Some(_) => return,
     }
     let manifest = collect(shared, task, scratch, &rule).unwrap_or_else(|e| Manifest {
-        refused: vec![format!("the files could not be kept: {e}")],
+        refused: vec![format!(
+            "the files {not_saved}: {e}",
+            not_saved = MessageMarker::NotSaved
+        )],
         ..Manifest::default()
     });
     if !manifest.missing.is_empty() && report.failure().is_none() {
         add(
             &mut report.detail,
             &format!(
-                "{OF_OUTPUTS}the task did not write {}",
-                manifest.missing.join(", ")
+                "{prefix}the task did not write {}",
+                manifest.missing.join(", "),
+                prefix = MessageMarker::OutputFiles
             ),
         );
     }
     if !manifest.refused.is_empty() {
         add(
             &mut report.detail,
-            &format!("{OF_OUTPUTS}{}", manifest.refused.join("; ")),
+            &format!(
+                "{prefix}{}",
+                manifest.refused.join("; "),
+                prefix = MessageMarker::OutputFiles
+            ),
         );
         if report.exit == ExitStatus::Code(0) {
             report.exit = ExitStatus::Code(1);
@@ -98,7 +106,8 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         add(
             &mut report.detail,
             &format!(
-                "{OF_OUTPUTS}the upload to the bucket failed when the task finished; its node keeps retrying: {e}"
+                "{prefix}the upload to the bucket failed when the task finished; its node keeps retrying: {e}",
+                prefix = MessageMarker::OutputFiles
             ),
         );
     }

@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_link::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_spec::{IsolationSpec, JobSpec};
-use prism_types::{RunId, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{MessageMarker, RunId, RunReport, SandboxId, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::Shared;
@@ -447,7 +447,7 @@ fn note_refusals(
     if let Some(places) = places.filter(|_| report.failure().is_some()) {
         outcome::add(
             &mut report.detail,
-            &format!("{} {places}", prism_types::KEPT_FROM),
+            &format!("{} {places}", MessageMarker::NetworkBlocked),
         );
     }
 }

@@ -1,6 +1,7 @@
 //! Hints for tasks that hit a memory, thread or process limit.
 
 use prism_spec::JobSpec;
+use prism_types::MessageMarker;
 
 use super::words::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
 use crate::output::{Out, human};
@@ -22,10 +23,15 @@ pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bo
         out.note("without cgroups, reserved memory counts towards the limit, and sanitizers reserve terabytes: use a machine where `prismctl doctor` reports `cgroup-memory` as ok");
     }
     // Where the node names the limit that was hit, no other is guessed.
-    if said(&["or service was hit", "container was hit", "(TasksMax)"]) {
+    let shared = [
+        MessageMarker::AccountLimit,
+        MessageMarker::ContainerLimit,
+        MessageMarker::LikelySharedLimit,
+    ];
+    if MessageMarker::any_in(&shared, message.unwrap_or_default()) {
         return;
     }
-    if said(&[prism_types::PROCESSES_HIT]) {
+    if MessageMarker::ProcessLimit.is_in(message.unwrap_or_default()) {
         return out.note("raise `pids` in the job file to allow more processes and threads");
     }
     if said(NO_THREAD) {

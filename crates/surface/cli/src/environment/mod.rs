@@ -51,7 +51,7 @@ fn note_missing_of(
 ) {
     let said = |list| message.is_some_and(|message| says(message, list));
     let is_lacking =
-        |path: &&String| message.is_some_and(|m| m.contains(&format!("show {path}: No such file")));
+        |path: &&String| message.is_some_and(|m| prism_types::is_missing_mount(m, path));
     if let Some(path) = spec
         .volumes
         .iter()

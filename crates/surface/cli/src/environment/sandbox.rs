@@ -5,6 +5,7 @@ use std::path::Path;
 
 use prism_sandbox::IDS;
 use prism_spec::{ImageRef, JobSpec};
+use prism_types::MessageMarker;
 
 use super::installed::{editable_sources, library_folder, shown_to_tasks};
 use super::shell::of_shell;
@@ -184,7 +185,7 @@ fn unseen(message: &str) -> Option<&str> {
 }
 
 fn hint(message: &str, activated: Option<&str>) -> Option<String> {
-    if !message.contains("program not found: ")
+    if !MessageMarker::ProgramNotFound.is_in(message)
         && let Some(path) = unseen(message)
     {
         // A place has no `..`.

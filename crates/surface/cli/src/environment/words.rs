@@ -94,7 +94,7 @@ pub fn says(message: &str, one_of: &[&str]) -> bool {
 
 /// The program that Prism or a shell did not find.
 pub fn not_found(message: &str) -> Option<&str> {
-    if let Some((_, rest)) = message.split_once("program not found: ") {
+    if let Some(rest) = prism_types::MessageMarker::ProgramNotFound.after(message) {
         // It may be what a link leads to, or what a script's first line names.
         let name = rest.split(';').next()?.split(", which ").next()?;
         return name.rsplit(" is a link to ").next();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op};
-use prism_types::{Fault, Reason, TimeMs};
+use prism_types::{Fault, MessageMarker, Reason, TimeMs};
 use serde_json::Value;
 
 use super::sandbox::on_nodes::note_kept_on;
@@ -428,7 +428,7 @@ async fn note_lately(node: &serde_json::Value, server: &Server, out: &Out) -> Op
     let lately = why["summary"]
         .as_str()?
         .split("; ")
-        .filter(|part| part.contains("last hour"));
+        .filter(|part| MessageMarker::RecentTrouble.is_in(part));
     lately.for_each(|part| out.note(part));
     Some(())
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use prism_api::TaskView;
-use prism_types::{Millis, Reason, TaskState, exit_text, telling_with};
+use prism_types::{MessageMarker, Millis, Reason, TaskState, exit_text, telling_with};
 use serde_json::Value;
 
 use super::id_of;
@@ -285,7 +285,7 @@ fn why(task: &TaskView) -> String {
             let told = telling_with(Some(*reason), task.signal, message);
             let code = task.exit_code.filter(|_| *reason == Reason::ExitCode);
             // It says so itself where it has nothing else to say.
-            let code = code.filter(|_| !told.starts_with("it ended with"));
+            let code = code.filter(|_| !MessageMarker::ExitCode.starts(&told));
             let code = code.map_or(String::new(), |code| format!(" {}", exit_text(code)));
             format!("{reason}{code}: {}", text::without_tabs(&told))
         }

@@ -5,7 +5,7 @@ use std::io::{Seek, Write};
 use prism_api::Stream;
 use prism_client::LogsQuery;
 use prism_spec::Work;
-use prism_types::{Reason, TaskState, may_lack_work};
+use prism_types::{MessageMarker, Reason, TaskState, may_lack_work};
 
 use super::drive::Drive;
 use super::result;
@@ -137,10 +137,10 @@ pub async fn until_over(
 }
 
 /// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
-const OF_MACHINE: [&str; 2] = ["processes and threads", "mounted noexec"];
+const OF_MACHINE: [MessageMarker; 2] = [MessageMarker::AnyProcessLimit, MessageMarker::NoexecMount];
 
 /// And of processes and files that it could not get rid of.
-const OF_LEFTOVERS: [&str; 2] = ["by this account", "files of other users stay"];
+const OF_LEFTOVERS: [MessageMarker; 2] = [MessageMarker::ForeignOwner, MessageMarker::ForeignFiles];
 
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.
 ///
@@ -158,9 +158,8 @@ pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure>
         .filter_map(|task| task.message.as_deref()?.lines().next());
     let is_shown = |note: &str| has_failed && table.contains(note);
     // A run without a server tells at its end what stays of it.
-    let stays =
-        |note: &str| !server.is_embedded && OF_LEFTOVERS.iter().any(|said| note.contains(said));
-    let of_machine = |note: &str| OF_MACHINE.iter().any(|said| note.contains(said));
+    let stays = |note: &str| !server.is_embedded && MessageMarker::any_in(&OF_LEFTOVERS, note);
+    let of_machine = |note: &str| MessageMarker::any_in(&OF_MACHINE, note);
     for note in notes.filter(|note| may_lack_work(note) || stays(note) || of_machine(note)) {
         if !is_shown(note) {
             out.note(note);

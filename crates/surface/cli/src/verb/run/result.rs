@@ -3,7 +3,7 @@
 use prism_api::{JobView, Op, SweepView, TaskView};
 use prism_client::{Ask, LogsQuery};
 use prism_spec::{IsolationSpec, Submission};
-use prism_types::TaskState;
+use prism_types::{MessageMarker, TaskState};
 use serde_json::Value;
 
 use super::by_hand;
@@ -126,10 +126,9 @@ pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
     let lacking = tasks.iter_mut().filter(|t| {
         t.result.is_none()
             && t.status == TaskState::Completed
-            && !t
-                .message
-                .as_ref()
-                .is_some_and(|said| said.contains(" no result") || said.contains("its result"))
+            && !t.message.as_ref().is_some_and(|said| {
+                MessageMarker::NoResult.is_in(said) || MessageMarker::ResultProblem.is_in(said)
+            })
     });
     // A node that is away holds up its own tasks only.
     let mut by_node = std::collections::BTreeMap::<_, Vec<_>>::new();

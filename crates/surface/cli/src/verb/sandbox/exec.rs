@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use clap::Args;
 use prism_api::{ExecBody, ExitView, Stream};
 use prism_client::{ExecOutput, ExecStream};
-use prism_types::Fault;
+use prism_types::{Fault, MessageMarker};
 
 use super::beside::Beside;
 use super::full_disk;
@@ -231,7 +231,7 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
                 format!("the command did not start: {why}"),
             );
             let failure = failure.because(prism_types::Reason::StartFailed, "");
-            return Err(match why.contains("not found") {
+            return Err(match MessageMarker::ProgramNotFound.is_in(why) {
                 true if why.contains("/etc/alternatives") => failure.next(format!(
                     "if it was installed on the node since the sandbox started: prismctl sandbox stop {sandbox}; prismctl sandbox start {sandbox}"
                 )),
@@ -245,16 +245,14 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
             // What the log has dropped since it was printed here is no loss, and what was missed has been told.
             let notes = message
                 .split("; ")
-                .filter(|note| !note.ends_with(prism_types::NOT_KEPT));
+                .filter(|note| !MessageMarker::LogTruncated.ends(note));
             let message = notes.collect::<Vec<_>>().join("; ");
             if !message.is_empty() {
                 out.note(&told(&message, reason));
             }
         }
         // A pipeline ends well without the program that was killed.
-        (Some(message), None) if message.contains(prism_types::KILLED_MEANWHILE) => {
-            out.note(message)
-        }
+        (Some(message), None) if MessageMarker::ProcessKilled.is_in(message) => out.note(message),
         _ => {}
     }
     match (status(exit), missed) {
@@ -291,7 +289,7 @@ impl Missed {
 /// Why a command did not end well, with the kind of reason first.
 fn told(message: &str, reason: Option<prism_types::Reason>) -> String {
     let kind = reason
-        .filter(|_| !message.starts_with(prism_types::KEPT_FROM))
+        .filter(|_| !MessageMarker::NetworkBlocked.starts(message))
         .map(|r| format!("{}: ", r.as_str().replace('_', " ")));
     kind.unwrap_or_default() + message
 }

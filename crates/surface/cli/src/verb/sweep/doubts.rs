@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_api::{BeamStatus, BeamView, SweepView};
+use prism_types::MessageMarker;
 
 use super::beams::number;
 
@@ -14,7 +15,7 @@ pub fn all(sweep: &SweepView) -> Vec<String> {
     let of_beams = [
         unsure(sweep),
         without_value(sweep),
-        said_of(sweep, "does not count"),
+        said_of(sweep, MessageMarker::MetricIgnored),
     ];
     let is_new = |(beam, _): &(u32, String)| {
         let told = [format!("beam {beam} "), format!("task {beam}:")];
@@ -57,7 +58,7 @@ pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
         .completed
         .iter()
         .filter(|beam| beam.status == BeamStatus::Done);
-    said_of(sweep, "may be missing").or_else(|| done.find_map(misnamed))
+    said_of(sweep, MessageMarker::MaybeMissing).or_else(|| done.find_map(misnamed))
 }
 
 /// The first beam that ran to its end and has nothing for the objective, or what is neither a number nor NaN.
@@ -77,13 +78,13 @@ fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
     })
 }
 
-/// The first beam that counts and of which its node says something with these words.
-fn said_of(sweep: &SweepView, words: &str) -> Option<(u32, String)> {
+/// The first beam that counts and whose message has this marker.
+fn said_of(sweep: &SweepView, marker: MessageMarker) -> Option<(u32, String)> {
     let mut counted = sweep.completed.iter().filter(|beam| counts(beam));
     counted.find_map(|beam| {
         Some((
             beam.index,
-            beam.message.clone().filter(|said| said.contains(words))?,
+            beam.message.clone().filter(|said| marker.is_in(said))?,
         ))
     })
 }
@@ -99,7 +100,7 @@ fn cut_off(sweep: &SweepView) -> Option<String> {
             && beam
                 .message
                 .as_ref()
-                .is_some_and(|said| said.contains("was cut off"))
+                .is_some_and(|said| MessageMarker::BeamCutOff.is_in(said))
     };
     let beams: Vec<String> = sweep
         .completed
@@ -169,7 +170,7 @@ pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
     let has_lagged = |beam: &BeamView| {
         beam.message
             .as_ref()
-            .is_some_and(|said| said.contains("lagged behind"))
+            .is_some_and(|said| MessageMarker::BeamLagged.is_in(said))
     };
     let has_value = |beam: &BeamView| {
         beam.result

@@ -6,7 +6,7 @@ use std::path::Path;
 use futures::StreamExt;
 use prism_api::Stream;
 use prism_client::LogsQuery;
-use prism_types::Reason;
+use prism_types::{MessageMarker, Reason};
 
 use super::absent::Absent;
 use super::in_order::{Held, Turn};
@@ -234,7 +234,7 @@ async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
     };
     if let Some(doubt) = job
         .message
-        .filter(|said| said.contains(prism_types::ERROR_PASSED))
+        .filter(|said| MessageMarker::IgnoredError.is_in(said))
     {
         out.note(&doubt);
     }

@@ -1,6 +1,6 @@
 //! API types for tokens, events, images, health checks and explanations.
 
-use prism_types::{Name, Noun, Outcome, Reason, TimeMs, TokenId, Verb};
+use prism_types::{FailureCause, Name, Noun, Outcome, Reason, TimeMs, TokenId, Verb};
 use serde_json::Value;
 
 words! {
@@ -228,6 +228,8 @@ wire! {
         pub score: Option<f64>,
         /// Why the work does not fit.
         pub reason: Option<String>,
+        /// Machine-readable form of `reason`, if there is one.
+        pub cause: Option<FailureCause>,
     }
 }
 

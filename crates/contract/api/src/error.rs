@@ -1,6 +1,6 @@
 //! The error response body and the mapping from reasons to HTTP statuses.
 
-use prism_types::{Outcome, Reason, Rejection};
+use prism_types::{FailureCause, Outcome, Reason, Rejection};
 use serde_json::Value;
 
 wire! {
@@ -12,6 +12,8 @@ wire! {
         pub message: String,
         /// Machine-readable reason.
         pub reason: Reason,
+        /// More specific cause, if there is one.
+        pub cause: Option<FailureCause>,
         /// Whether the same request may succeed later.
         pub retryable: bool,
         /// Whether the request took effect.
@@ -35,6 +37,7 @@ impl ErrorBody {
             code: rejection.reason.as_code().to_owned(),
             message: rejection.message.clone(),
             reason: rejection.reason,
+            cause: FailureCause::of_rejection(rejection),
             retryable: rejection.retryable,
             outcome: rejection.outcome,
             request_id: request_id.into(),

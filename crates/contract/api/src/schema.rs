@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use prism_types::{
-    Bytes, JobId, JobState, Labels, MilliCpu, Name, NodeId, NodeState, Noun, Outcome, Reason,
-    Resources, SandboxId, SandboxState, TaskState, TimeMs, TokenId, Verb,
+    Bytes, FailureCause, JobId, JobState, Labels, MilliCpu, Name, NodeId, NodeState, Noun, Outcome,
+    Reason, Resources, SandboxId, SandboxState, TaskState, TimeMs, TokenId, Verb,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -141,6 +141,22 @@ impl Described for serde_json::Map<String, Value> {
 
     fn sample() -> Self {
         Self::from_iter([("lr".to_owned(), json!(0.1))])
+    }
+}
+
+/// A plain string, because generated clients reject values that a schema's `enum` does not list.
+impl Described for FailureCause {
+    fn schema(_: &mut Definitions) -> Value {
+        let names: Vec<String> = Self::ALL
+            .iter()
+            .map(|cause| json!(cause).to_string().replace('"', "`"))
+            .collect();
+        let description = format!("{}; later versions may add values", names.join(", "));
+        json!({"type": "string", "description": description})
+    }
+
+    fn sample() -> Self {
+        Self::NodeTooSmall
     }
 }
 

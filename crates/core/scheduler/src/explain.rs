@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_spec::IsolationSpec;
-use prism_state::{Job, Node, SandboxRecord, State};
+use prism_state::{Job, Node, NodeMisfit, SandboxRecord, State};
 use prism_types::{
-    JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, SandboxState, TaskState,
+    FailureCause, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, SandboxState, TaskState,
 };
 
 use crate::holders::{Asks, Part, holders};
@@ -41,7 +41,7 @@ pub enum Verdict {
     /// It could be placed there; the lowest score is chosen.
     Fits(Score),
     /// Not there, for this reason.
-    Dropped(String),
+    Dropped(NodeMisfit),
 }
 
 /// Explains a job.
@@ -125,15 +125,15 @@ fn name_claims(
             _ => "another job".to_owned(),
         };
         match &mut node.verdict {
-            Verdict::Dropped(why) => {
-                why.push_str(&format!(" (freed capacity is reserved for {whom})"))
-            }
+            Verdict::Dropped(why) => why
+                .message
+                .push_str(&format!(" (freed capacity is reserved for {whom})")),
             Verdict::Fits(_) if claimant.id() == job.id() => {}
             fits @ Verdict::Fits(_) => {
                 let needs = amount(claimant.each());
-                *fits = Verdict::Dropped(format!(
+                *fits = Verdict::Dropped(NodeMisfit::other(format!(
                     "is reserved for {whom}, which is waiting for {needs}"
-                ));
+                )));
             }
         }
     }
@@ -299,17 +299,21 @@ fn dropped(
     view: Option<&NodeView>,
     need: &Need<'_>,
     asks: Asks<'_>,
-) -> Option<String> {
+) -> Option<NodeMisfit> {
     let record = node.record();
     let too_small = (!need.limit.fits(&record.capacity)).then(|| {
-        format!(
-            "has only {} in total",
-            lacking(need.limit, &record.capacity)
+        let total = lacking(need.limit, &record.capacity);
+        NodeMisfit::new(
+            FailureCause::NodeTooSmall,
+            format!("has only {total} in total"),
         )
     });
     if let Some(why) = closed(node, view) {
         // Nobody is to wait for a machine to come back that could not run it then.
-        return Some(too_small.map_or(why.clone(), |small| format!("{small} ({why})")));
+        return Some(match too_small {
+            Some(small) => NodeMisfit::new(FailureCause::NodeTooSmall, format!("{small} ({why})")),
+            None => why,
+        });
     }
     if let Some(why) = need.misfit(node, view).or(too_small) {
         return Some(why);
@@ -321,25 +325,34 @@ fn dropped(
     let free = format!("has {} free", lacking(wants, &node.free()));
     let held = Part::lacking(wants, &node.free()).map(|part| holders(state, node, asks, part));
     match held.filter(|held| !held.is_empty()) {
-        Some(held) => Some(format!("{free}: {held}")),
-        None => Some(free),
+        Some(held) => Some(NodeMisfit::other(format!("{free}: {held}"))),
+        None => Some(NodeMisfit::other(free)),
     }
 }
 
 /// The amounts of which there is too little.
 pub fn lacking(wants: &Resources, has: &Resources) -> String {
+    short_amounts(wants, has, has)
+}
+
+/// The requested amounts that exceed what is available.
+pub fn exceeding(wants: &Resources, has: &Resources) -> String {
+    short_amounts(wants, has, wants)
+}
+
+fn short_amounts(wants: &Resources, has: &Resources, shown: &Resources) -> String {
     let mut parts = Vec::new();
     if wants.cpu > has.cpu {
-        parts.push(format!("{} cpu", has.cpu));
+        parts.push(format!("{} cpu", shown.cpu));
     }
     if wants.memory > has.memory {
-        parts.push(format!("{} memory", size(has.memory.0)));
+        parts.push(format!("{} memory", size(shown.memory.0)));
     }
     if wants.disk > has.disk {
-        parts.push(format!("{} disk", size(has.disk.0)));
+        parts.push(format!("{} disk", size(shown.disk.0)));
     }
     if wants.gpu > has.gpu {
-        parts.push(format!("{} gpu", has.gpu));
+        parts.push(format!("{} gpu", shown.gpu));
     }
     parts.join(" and ")
 }

@@ -25,7 +25,9 @@ use prism_state::{Job, Plan, State};
 use prism_types::{JobId, NodeId};
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
-pub use explain::{Explanation, NodeVerdict, Verdict, explain_job, explain_sandbox, lacking};
+pub use explain::{
+    Explanation, NodeVerdict, Verdict, exceeding, explain_job, explain_sandbox, lacking,
+};
 pub use score::Score;
 
 /// Whether anything may want a place. Without it there is nothing to plan, however many nodes there are.

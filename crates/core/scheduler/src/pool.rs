@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use prism_spec::{ImageRef, IsolationSpec};
-use prism_state::{Job, Node, Phase, State, lacks, misfit};
-use prism_types::{JobId, NodeId, NodeNo, Resources, TimeMs};
+use prism_state::{Job, Node, NodeMisfit, Phase, State, lacks, misfit};
+use prism_types::{FailureCause, JobId, NodeId, NodeNo, Resources, TimeMs};
 
 use crate::{Config, NodeView, Score, Weights};
 
@@ -96,21 +96,21 @@ impl<'a> Need<'a> {
     }
 
     /// Why a node can never run it, room left aside.
-    pub(crate) fn misfit(&self, node: &Node, view: Option<&NodeView>) -> Option<String> {
+    pub(crate) fn misfit(&self, node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
         if self.single && view.is_some_and(|view| !view.leases) {
-            return Some(
-                "runs an older version that does not support single-instance leases".to_owned(),
-            );
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support single-instance leases",
+            ));
         }
         if self.is_staged && view.is_some_and(|view| !view.stages) {
-            return Some(
-                "runs an older version that does not support every field of this spec".to_owned(),
-            );
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support every field of this spec",
+            ));
         }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
         if let Some(why) = avoiding.and_then(|(job, now)| left_out(node, job, now)) {
-            return Some(format!("is excluded: {why}"));
+            return Some(NodeMisfit::other(format!("is excluded: {why}")));
         }
         match self.job {
             Some(job) => misfit(record, job.spec()),
@@ -134,24 +134,29 @@ pub(crate) struct Pool<'a> {
 }
 
 /// Why a node takes nothing new, whatever it is.
-pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<String> {
+pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
     let record = node.record();
     if let Some(drain) = record.drain {
         return Some(match drain.phase {
-            Phase::Waiting | Phase::Stopping => "draining".to_owned(),
-            Phase::Done => "drained".to_owned(),
+            Phase::Waiting | Phase::Stopping => NodeMisfit::other("draining"),
+            Phase::Done => NodeMisfit::other("drained"),
         });
     }
     if record.cordoned {
-        return Some("cordoned".to_owned());
+        return Some(NodeMisfit::other("cordoned"));
     }
     if !node.is_open() {
-        return Some(record.state.as_str().to_lowercase());
+        return Some(NodeMisfit::other(record.state.as_str().to_lowercase()));
     }
     match view {
-        None => Some("not connected".to_owned()),
-        Some(view) if view.pressure => Some("under memory or disk pressure".to_owned()),
-        Some(view) if view.behind => Some("still processing earlier assignments".to_owned()),
+        None => Some(NodeMisfit::other("not connected")),
+        Some(view) if view.pressure => Some(NodeMisfit::new(
+            FailureCause::NodePressure,
+            "under memory or disk pressure",
+        )),
+        Some(view) if view.behind => {
+            Some(NodeMisfit::other("still processing earlier assignments"))
+        }
         Some(_) => None,
     }
 }

@@ -135,7 +135,7 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
         .nodes
         .iter()
         .map(|n| match &n.verdict {
-            Verdict::Dropped(why) => why.clone(),
+            Verdict::Dropped(why) => why.message.clone(),
             Verdict::Fits(score) => format!("{:.2}", score.total()),
         })
         .collect();

@@ -1,35 +1,71 @@
 //! Checks whether a node can run a job or sandbox, ignoring free capacity. Used by both the scheduler and `decide`.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use prism_spec::{Attachments, ImageRef, IsolationSpec, JobSpec};
 
-use prism_types::offer;
+use prism_types::{FailureCause, offer};
 
 use crate::NodeRecord;
 
+/// Why a node cannot run some work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeMisfit {
+    /// The cause, if clients can act on it.
+    pub cause: Option<FailureCause>,
+    /// A phrase that follows the node's name.
+    pub message: String,
+}
+
+impl NodeMisfit {
+    /// A misfit with a cause.
+    pub fn new(cause: FailureCause, message: impl Into<String>) -> Self {
+        Self {
+            cause: Some(cause),
+            message: message.into(),
+        }
+    }
+
+    /// A misfit with only a message.
+    pub fn other(message: impl Into<String>) -> Self {
+        Self {
+            cause: None,
+            message: message.into(),
+        }
+    }
+}
+
+impl fmt::Display for NodeMisfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
 /// Why `node` can never run a task of a job, for people; `None` if it can.
-pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<String> {
+pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
     if !spec.volumes.is_empty() && !node.allow_plain {
-        return Some(NO_FOLDERS.to_owned());
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }
     if spec.has_gpus()
         && let Some(piece) = node.labels.get(offer::GPU_PIECE)
         && piece.parse().is_ok_and(|piece| spec.resources.gpu > piece)
     {
-        return Some(format!(
+        let message = format!(
             "has at most {piece} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
-        ));
+        );
+        return Some(NodeMisfit::other(message));
     }
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
 }
 
+const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
 const NO_FOLDERS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
 /// Which of these volumes and devices `node` does not give, for people.
-pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<String> {
+pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMisfit> {
     if !attached.paths.is_empty() && !node.allow_plain {
-        return Some(NO_FOLDERS.to_owned());
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }
     for volume in &attached.volumes {
         let name = &volume.name;
@@ -40,19 +76,20 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
                 .map_or_else(|| offer::volume(name), offer::managed),
         ) {
             None if volume.managed.is_some() => {
-                return Some(format!(
+                let message = format!(
                     "lacks the managed volume {name} (prismctl volume ls shows its node; if there is none, resubmit)"
-                ));
+                );
+                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
             }
             None => {
-                return Some(format!(
+                let message = format!(
                     "lacks the volume {name} (`volumes`: list them with prismctl volume ls; add one with prismd --volume {name}=DIR or prismctl volume create)"
-                ));
+                );
+                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
             }
             Some(way) if way == "ro" && volume.read_only == Some(false) => {
-                return Some(format!(
-                    "does not allow writing to the volume {name} (`volumes`)"
-                ));
+                let message = format!("does not allow writing to the volume {name} (`volumes`)");
+                return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
             }
             Some(_) => {}
         }
@@ -61,22 +98,26 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<Strin
         .devices
         .iter()
         .find(|name| !node.labels.contains_key(&offer::device(name)))?;
-    Some(format!(
+    let message = format!(
         "lacks the device {name} (`devices`: add it with prismd --device {name}=/dev/FILE)"
-    ))
+    );
+    Some(NodeMisfit::new(FailureCause::DeviceMissing, message))
 }
 
 /// Why `node` can never run something of this image and isolation, for people; `None` if it can.
-pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> Option<String> {
+pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> Option<NodeMisfit> {
     match isolation {
         IsolationSpec::None if !node.allow_plain => {
-            return Some("does not allow unsandboxed processes (prismd --allow-plain)".to_owned());
+            return Some(NodeMisfit::new(
+                FailureCause::NodePolicy,
+                "does not allow unsandboxed processes (prismd --allow-plain)",
+            ));
         }
         IsolationSpec::Sandbox if !node.facts.isolation => {
-            return Some(
-                "can make no sandbox (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)"
-                    .to_owned(),
-            );
+            return Some(NodeMisfit::new(
+                FailureCause::SandboxUnavailable,
+                NO_SANDBOXES,
+            ));
         }
         _ => {}
     }
@@ -84,12 +125,13 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         ImageRef::Named(name)
             if image.digest().is_none() && !has_image(&node.facts.images, name) =>
         {
-            Some(match name.contains('/') {
+            let message = match name.contains('/') {
                 true => format!(
                     "lacks the image {name} (it could not be pulled at submission: load it, or resubmit)"
                 ),
                 false => format!("lacks the image {name}"),
-            })
+            };
+            Some(NodeMisfit::new(FailureCause::ImageMissing, message))
         }
         _ => None,
     }

@@ -57,7 +57,7 @@ pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
     answered, decide, is_restorable, propose, reaches_node, restore,
 };
-pub use fit::{has_image, lacks, lacks_attached, misfit};
+pub use fit::{NodeMisfit, has_image, lacks, lacks_attached, misfit};
 pub use history::{HistoryRecord, RemovedEvents};
 pub use job::Job;
 pub use key::{

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod cause;
 mod egress;
 mod env;
 mod event_kinds;
@@ -27,6 +28,7 @@ mod states;
 mod telling;
 mod time;
 
+pub use cause::FailureCause;
 pub use egress::{Destination, EgressRule, HOST_NAMES, PublishedPort, is_private};
 pub use env::Env;
 pub use event_kinds::EVENT_KINDS;

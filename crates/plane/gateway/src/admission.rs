@@ -2,8 +2,8 @@
 //! and rejects work that no node could ever run.
 
 use prism_spec::{Attachments, ImageRef, IsolationSpec, NamedVolume};
-use prism_state::{NodeRecord, State, lacks, lacks_attached};
-use prism_types::{Id, Name, NodeId, Rejection, Resources};
+use prism_state::{NodeMisfit, NodeRecord, State, lacks, lacks_attached};
+use prism_types::{FailureCause, Id, Name, NodeId, Rejection, Resources};
 
 use crate::app::App;
 use crate::refuse::{Answered, Refusal};
@@ -11,6 +11,8 @@ use crate::{pulls, volumes};
 
 /// A job or a sandbox.
 pub(crate) struct Work<'a> {
+    /// `job` or `sandbox`, for messages.
+    pub noun: &'static str,
     pub id: Id,
     pub namespace: &'a Name,
     pub image: &'a mut ImageRef,
@@ -173,10 +175,13 @@ impl Work<'_> {
                 ..node.capacity
             };
             let size = (has.cpu.0 > 0 && !self.resources.fits(&has)).then(|| {
-                format!(
-                    "has only {} in total (`resources`)",
-                    prism_scheduler::lacking(&self.resources, &has)
-                )
+                let message = format!(
+                    "has only {} in total, but the {} requests {} (`resources`)",
+                    prism_scheduler::lacking(&self.resources, &has),
+                    self.noun,
+                    prism_scheduler::exceeding(&self.resources, &has)
+                );
+                NodeMisfit::new(FailureCause::NodeTooSmall, message)
             });
             lacks(node, self.image, self.isolation)
                 .or_else(|| lacks_attached(node, &attached))
@@ -195,9 +200,16 @@ impl Work<'_> {
             .take(3)
             .filter_map(|node| Some(format!("{} {}", node.name, misfit(node)?)))
             .collect();
-        Err(Refusal::invalid(format!(
-            "no machine that is there can run it: {}; nothing was submitted",
+        let cause = all()
+            .take(3)
+            .filter_map(|node| misfit(node)?.cause)
+            .find(|cause| *cause == FailureCause::NodeTooSmall)
+            .unwrap_or(FailureCause::NoSuitableNode);
+        let message = format!(
+            "no node can run this {}: {}; nothing was submitted",
+            self.noun,
             reasons.join("; ")
-        )))
+        );
+        Err(Refusal::invalid(message).with_cause(cause))
     }
 }

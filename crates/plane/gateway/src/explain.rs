@@ -116,12 +116,14 @@ fn filled(mut view: ExplainView, found: Explanation) -> ExplainView {
             fits: true,
             score: Some(score.total()),
             reason: None,
+            cause: None,
         },
         Verdict::Dropped(why) => CandidateView {
             node: n.name,
             fits: false,
             score: None,
-            reason: Some(why),
+            reason: Some(why.message),
+            cause: why.cause,
         },
     });
     view.candidates = candidates.collect();

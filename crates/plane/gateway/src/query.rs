@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use prism_api::{Op, Param, ParamKind, Route};
-use prism_types::{nearest, parse_duration};
+use prism_types::{FailureCause, nearest, parse_duration};
 
 use crate::refuse::{Answered, Refusal};
 
@@ -165,7 +165,8 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
         None if names.is_empty() => "; this route takes none".to_owned(),
         None => format!("; this route takes {}", names.join(", ")),
     };
-    let refusal = Refusal::invalid(format!("unknown query parameter {name:?}{hint}"));
+    let refusal = Refusal::invalid(format!("unknown query parameter {name:?}{hint}"))
+        .with_cause(FailureCause::UnknownParameter);
     Err(match near {
         Some(near) => refusal.detail("nearest", near),
         None => refusal,

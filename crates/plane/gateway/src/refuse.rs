@@ -3,7 +3,7 @@
 use prism_api::{ErrorBody, status_of};
 use prism_state::Corrupt;
 use prism_store::StoreError;
-use prism_types::{Millis, Outcome, Reason, Rejection};
+use prism_types::{FailureCause, Millis, Outcome, Reason, Rejection};
 use serde_json::{Map, Value};
 
 /// Why a request is not answered with success.
@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 pub(crate) struct Refusal {
     pub(crate) rejection: Rejection,
     pub(crate) status: u16,
+    pub(crate) cause: Option<FailureCause>,
     pub(crate) details: Box<Map<String, Value>>,
     /// Value of the `allow` header, for 405.
     pub(crate) allow: Option<Box<str>>,
@@ -36,6 +37,11 @@ impl Refusal {
 
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(Reason::NotFound, message)
+    }
+
+    pub(crate) fn with_cause(mut self, cause: FailureCause) -> Self {
+        self.cause = Some(cause);
+        self
     }
 
     pub(crate) fn with_status(mut self, status: u16) -> Self {
@@ -76,6 +82,7 @@ impl Refusal {
     /// The body that goes out.
     pub(crate) fn body(&self, request_id: &str) -> ErrorBody {
         let mut body = ErrorBody::new(&self.rejection, request_id);
+        body.cause = self.cause.or(body.cause);
         if let Value::Object(details) = &mut body.details {
             details.extend(
                 self.retry_after()
@@ -100,6 +107,7 @@ impl From<Rejection> for Refusal {
             rejection,
             details: Box::default(),
             allow: None,
+            cause: None,
         }
     }
 }

@@ -80,6 +80,7 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
     if is_new(app, key.as_ref()).await {
         crate::contents::check(app, spec).await?;
         let work = Work {
+            noun: "job",
             id: id.0,
             namespace: &spec.namespace,
             image: &mut spec.image,
@@ -223,6 +224,7 @@ async fn create_sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Reply> {
     let id = SandboxId::new(ms, entropy);
     if is_new(app, ask.key.as_ref()).await {
         let work = Work {
+            noun: "sandbox",
             id: id.0,
             namespace: &spec.namespace,
             image: &mut spec.image,

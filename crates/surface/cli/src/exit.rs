@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use prism_types::{Fault, Reason};
+use prism_types::{FailureCause, Fault, Reason};
 
 use crate::output::text;
 
@@ -52,6 +52,7 @@ pub struct Failure {
     next: Option<String>,
     code: &'static str,
     reason: Option<Reason>,
+    cause: Option<FailureCause>,
     request: Option<String>,
     quiet: bool,
 }
@@ -68,6 +69,7 @@ impl Failure {
             next: None,
             code: fault.as_code(),
             reason: None,
+            cause: None,
             request: None,
             quiet: false,
         }
@@ -167,6 +169,18 @@ impl Failure {
     /// The reason that a server gave.
     pub const fn reason(&self) -> Option<Reason> {
         self.reason
+    }
+
+    /// Sets the specific cause.
+    #[must_use]
+    pub const fn with_cause(mut self, cause: Option<FailureCause>) -> Self {
+        self.cause = cause;
+        self
+    }
+
+    /// Whether the failure has this specific cause.
+    pub fn has_cause(&self, cause: FailureCause) -> bool {
+        self.cause == Some(cause)
     }
 
     /// What failed and why.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prism_api::{Op, Route};
 use prism_client::{Ask, Client, ClientError};
-use prism_types::{Fault, Outcome, Reason, TimeMs};
+use prism_types::{FailureCause, Fault, Outcome, Reason, TimeMs};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -192,7 +192,7 @@ impl Server {
             scoped && !Route::of(op).changes() && Route::of(op).path_params().next().is_none();
         match answer.map_err(Failure::from) {
             // For scripts it stays an empty list, as released; a note says why.
-            Err(e) if is_list && e.message().starts_with("there is no namespace") => {
+            Err(e) if is_list && e.has_cause(FailureCause::NamespaceMissing) => {
                 Ok(serde_json::json!({"items": [], "next": null}))
             }
             answer => answer,
@@ -287,7 +287,8 @@ impl From<ClientError> for Failure {
                     _ => Exit::Failure,
                 };
                 let failure = Self::new(exit, Fault::NotPrism, body.message.clone())
-                    .because(body.reason, &*body.request_id);
+                    .because(body.reason, &*body.request_id)
+                    .with_cause(body.cause);
                 match body.outcome {
                     Outcome::Unknown => failure.state("it is not known whether the request was applied"),
                     Outcome::Applied => failure.state("the request was applied"),

@@ -185,6 +185,7 @@ impl Client {
     pub async fn explain(&self, subject: &str) -> Result<ExplainView> {
         self.answer(Call::get(Target::new("/api/v1/explain").push(subject)))
             .await
+            .map(crate::with_candidate_causes)
     }
 
     /// Loads an image from the file system of a node's host.

@@ -153,7 +153,7 @@ pub(super) fn put_sandbox(
     if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox)
         .or_else(|| crate::lacks_attached(&node.record, &spec.attached))
     {
-        return Err(why);
+        return Err(why.message);
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);
     if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {

@@ -3,7 +3,7 @@
 
 use clap::Args;
 use prism_api::{ExplainView, Op};
-use prism_types::{Reason, TimeMs};
+use prism_types::{FailureCause, Reason, TimeMs};
 use serde_json::json;
 
 use crate::environment::note_missing;
@@ -12,7 +12,7 @@ use crate::output::{Column, Format, Out, Table, human, text};
 use crate::pages;
 use crate::server::{Server, typed};
 use crate::unsent::Origin;
-use prism_client::Ask;
+use prism_client::{Ask, with_candidate_causes};
 
 /// Explain the state of a job, task, sandbox or node, or an error code.
 #[derive(Args, Debug)]
@@ -61,9 +61,7 @@ impl ExplainArgs {
 fn waiting(e: &ExplainView) -> Option<&'static str> {
     let nowhere = !e.candidates.is_empty() && e.candidates.iter().all(|c| !c.fits);
     nowhere.then(|| {
-        let pressed = |c: &prism_api::CandidateView| {
-            c.reason.as_ref().is_some_and(|r| r.contains("pressure"))
-        };
+        let pressed = |c: &prism_api::CandidateView| c.cause == Some(FailureCause::NodePressure);
         if e.candidates.iter().all(pressed) {
             Reason::Pressure.as_code()
         } else {
@@ -100,12 +98,12 @@ async fn note_causes(e: &ExplainView, server: &Server, out: &Out) {
         let Ok(node) = server.client().nodes().get(&c.node).await else {
             continue;
         };
-        let why = c.reason.as_deref().unwrap_or_default();
-        if why.contains("no sandbox") {
+        let has_pressure = c.cause == Some(FailureCause::NodePressure);
+        if c.cause == Some(FailureCause::SandboxUnavailable) {
             if let Some(cause) = sandbox_failure(&node) {
                 out.note(&cause);
             }
-        } else if let Some(r) = node.readings.filter(|_| why.contains("pressure")) {
+        } else if let Some(r) = node.readings.filter(|_| has_pressure) {
             let of = |used: Option<u64>, all: Option<u64>| {
                 let [used, all] = [used, all].map(|n| human::size(n.unwrap_or(0)));
                 format!("{used} of {all}")
@@ -140,7 +138,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &Out) -> Done {
         out.doc(&answer, Table::fields)?;
         return Ok(Exit::Ok);
     }
-    let e: ExplainView = typed(&answer)?;
+    let e = with_candidate_causes(typed(&answer)?);
     let mut t = head(&e);
     // One line alone is the reason above.
     let said = e.details["tail"].as_array().filter(|said| said.len() > 1);

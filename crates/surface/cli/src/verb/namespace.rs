@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use prism_api::{NamespaceView, Op, Quota, RetentionChange, RetentionView};
 use prism_client::Ask;
-use prism_types::{Bytes, MilliCpu, Name};
+use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
 
 use crate::exit::{Done, Exit, Failure};
@@ -243,7 +243,7 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
         .fold(ask, |ask, (field, _)| ask.query("unlimited", field));
     match server.ask(ask.json(&quota.over(UNLIMITED))).await {
         // A server of an earlier release takes only the whole.
-        Err(e) if e.message().contains("unknown query parameter") => {
+        Err(e) if e.has_cause(FailureCause::UnknownParameter) => {
             put(server, name, &quota.over(typed(&known["quota"])?), false).await
         }
         answer => answer,

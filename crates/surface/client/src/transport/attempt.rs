@@ -121,7 +121,7 @@ impl Client {
                         Outcome::Unknown => call.repeatable,
                         Outcome::Applied => false,
                     };
-                let body = Box::new(body);
+                let body = Box::new(crate::legacy::with_error_cause(body));
                 (ClientError::Api { status, body }, again)
             }
             Err(_) if body.starts_with(b"this port speaks TLS") => {

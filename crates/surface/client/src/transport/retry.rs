@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::{Method, Response};
-use prism_types::Outcome;
+use prism_types::{FailureCause, Outcome};
 
 use super::{CONNECT_MAX, Call, Client};
 use crate::{ClientError, Result};
@@ -60,7 +60,7 @@ impl Client {
                 outage = None;
             }
             // A quota is not free again by itself.
-            if matches!(&error, ClientError::Api { status: 429, body } if body.message.starts_with("quota "))
+            if matches!(&error, ClientError::Api { status: 429, body } if body.cause == Some(FailureCause::QuotaExceeded))
             {
                 deadline = deadline.min(began + QUOTA_WAIT.min(self.inner.timeout));
             }

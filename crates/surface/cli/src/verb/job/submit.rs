@@ -2,9 +2,9 @@
 
 use clap::Args;
 use prism_api::{CandidateView, ExplainView, JobView, Op};
-use prism_client::Ask;
+use prism_client::{Ask, with_candidate_causes};
 use prism_spec::Submission;
-use prism_types::Name;
+use prism_types::{FailureCause, Name};
 use serde_json::Value;
 
 use super::wait;
@@ -130,13 +130,11 @@ pub async fn send(
 pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value, Failure> {
     match server.ask(ask.clone().query("fit", !queue)).await {
         // A server of an earlier version.
-        Err(e) if e.message().contains("query parameter") && e.message().contains("fit") => {
-            server.ask(ask).await
-        }
-        Err(e) if e.message().contains("no machine that is there") && !server.is_embedded => {
+        Err(e) if e.has_cause(FailureCause::UnknownParameter) => server.ask(ask).await,
+        Err(e) if fits_nowhere(&e) && !server.is_embedded => {
             let way = if queue {
                 "a new managed volume needs a suitable node now, even with --queue"
-            } else if e.message().contains("has only") {
+            } else if e.has_cause(FailureCause::NodeTooSmall) {
                 "request less (`resources`, or --cpu, --memory and --disk), or use --queue to wait for a larger node"
             } else {
                 "use --queue to wait for a suitable node, or `prismctl run --local` to run without the server"
@@ -147,7 +145,11 @@ pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value,
     }
 }
 
-/// Says so at once where no machine that is there now can ever run it.
+fn fits_nowhere(e: &Failure) -> bool {
+    e.has_cause(FailureCause::NoSuitableNode) || e.has_cause(FailureCause::NodeTooSmall)
+}
+
+/// Warns if no current node can ever run the work.
 pub async fn warn(id: &str, server: &Server, out: &Out) {
     if let Some(why) = never(id, server).await {
         out.note(&why);
@@ -156,14 +158,12 @@ pub async fn warn(id: &str, server: &Server, out: &Out) {
 
 /// That sentence for a job or sandbox, if it is so.
 pub async fn never(id: &str, server: &Server) -> Option<String> {
-    const NEVER: &[&str] = &["lacks ", "has only ", "does not allow ", "can make no "];
     let answer = server.ask(Ask::new(Op::Explain).at(id)).await.ok()?;
-    let explained = typed::<ExplainView>(&answer).ok()?;
+    let explained = with_candidate_causes(typed::<ExplainView>(&answer).ok()?);
     let never = |node: &CandidateView| {
         let why = node.reason.as_deref().filter(|_| !node.fits)?;
-        NEVER
-            .iter()
-            .any(|begins| why.starts_with(begins))
+        node.cause?
+            .rules_out_node()
             .then(|| format!("{} {why}", node.node))
     };
     let mut reasons: Vec<String> = explained
@@ -173,16 +173,15 @@ pub async fn never(id: &str, server: &Server) -> Option<String> {
         .collect::<Option<_>>()?;
     reasons.truncate(3);
     // Whoever asks may have no way to run `doctor` there.
-    let has_no_sandbox = |node: &&CandidateView| {
-        let why = node.reason.as_deref();
-        why.is_some_and(|why| why.starts_with("can make no sandbox"))
-    };
+    let has_no_sandbox =
+        |node: &&CandidateView| node.cause == Some(FailureCause::SandboxUnavailable);
     if let Some(first) = explained.candidates.iter().find(has_no_sandbox)
         && let Ok(node) = server.client().nodes().get(&first.node).await
     {
         reasons.extend(crate::verb::explain::sandbox_failure(&node));
     }
-    if reasons.iter().any(|why| why.contains("lacks the image")) {
+    let mut named = explained.candidates.iter().take(3);
+    if named.any(|node| node.cause == Some(FailureCause::ImageMissing)) {
         reasons.push("load the image on a node: prismctl image load FILE".to_owned());
     }
     let waits = matches!(&*explained.status, "QUEUED" | "PENDING") && !reasons.is_empty();

@@ -1,0 +1,88 @@
+//! Specific causes that the API reports next to a message, so that clients need not parse it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{MessageMarker, Rejection};
+
+/// Why a request was rejected or a node cannot run some work. More specific than [`crate::Reason`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureCause {
+    /// No node can run the submitted work.
+    NoSuitableNode,
+    /// The work requests more resources than a node has in total.
+    NodeTooSmall,
+    /// The node is under memory or disk pressure.
+    NodePressure,
+    /// The node cannot create sandboxes.
+    SandboxUnavailable,
+    /// The node does not have the image.
+    ImageMissing,
+    /// The node does not have a volume.
+    VolumeMissing,
+    /// The node does not have a device.
+    DeviceMissing,
+    /// The node's settings forbid the work.
+    NodePolicy,
+    /// The namespace does not exist.
+    NamespaceMissing,
+    /// A namespace quota is used up.
+    QuotaExceeded,
+    /// The route does not have a query parameter that the request uses.
+    UnknownParameter,
+    /// A cause added by a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl FailureCause {
+    /// Every cause that this version reports.
+    pub const ALL: &[Self] = &[
+        Self::NoSuitableNode,
+        Self::NodeTooSmall,
+        Self::NodePressure,
+        Self::SandboxUnavailable,
+        Self::ImageMissing,
+        Self::VolumeMissing,
+        Self::DeviceMissing,
+        Self::NodePolicy,
+        Self::NamespaceMissing,
+        Self::QuotaExceeded,
+        Self::UnknownParameter,
+    ];
+
+    /// Reads the cause from a rejection, whose layout is fixed by the session protocol.
+    pub fn of_rejection(rejection: &Rejection) -> Option<Self> {
+        [
+            (MessageMarker::NamespaceMissing, Self::NamespaceMissing),
+            (MessageMarker::QuotaExceeded, Self::QuotaExceeded),
+        ]
+        .into_iter()
+        .find_map(|(marker, cause)| marker.starts(&rejection.message).then_some(cause))
+    }
+
+    /// Whether the node cannot run the work until someone changes the node or the work.
+    pub const fn rules_out_node(self) -> bool {
+        matches!(
+            self,
+            Self::NodeTooSmall
+                | Self::SandboxUnavailable
+                | Self::ImageMissing
+                | Self::VolumeMissing
+                | Self::DeviceMissing
+                | Self::NodePolicy
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_of_later_versions_are_tolerated() {
+        let read = |json: &str| serde_json::from_str::<FailureCause>(json).unwrap();
+        assert_eq!(read(r#""node_too_small""#), FailureCause::NodeTooSmall);
+        assert_eq!(read(r#""added_later""#), FailureCause::Unknown);
+    }
+}

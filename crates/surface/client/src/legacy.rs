@@ -1,0 +1,90 @@
+//! Derives typed causes from the messages of servers that predate the `cause` field. The phrases
+//! here are what those releases send, so they must never be reworded.
+
+use prism_api::{ErrorBody, ExplainView};
+use prism_types::FailureCause;
+
+const CANDIDATE_PREFIXES: &[(&str, FailureCause)] = &[
+    ("has only ", FailureCause::NodeTooSmall),
+    ("under memory or disk pressure", FailureCause::NodePressure),
+    ("can make no ", FailureCause::SandboxUnavailable),
+    ("lacks the image", FailureCause::ImageMissing),
+    ("lacks the device", FailureCause::DeviceMissing),
+    ("lacks ", FailureCause::VolumeMissing),
+    ("does not allow ", FailureCause::NodePolicy),
+];
+
+/// Fills in the causes that an older server omits from an explanation.
+pub fn with_candidate_causes(mut view: ExplainView) -> ExplainView {
+    for node in &mut view.candidates {
+        node.cause = node
+            .cause
+            .or_else(|| candidate_cause(node.reason.as_deref()?));
+    }
+    view
+}
+
+/// Fills in the cause that an older server omits from an error.
+pub(crate) fn with_error_cause(mut body: ErrorBody) -> ErrorBody {
+    body.cause = body.cause.or_else(|| error_cause(&body.message));
+    body
+}
+
+fn candidate_cause(reason: &str) -> Option<FailureCause> {
+    CANDIDATE_PREFIXES
+        .iter()
+        .find_map(|&(prefix, cause)| reason.starts_with(prefix).then_some(cause))
+}
+
+fn error_cause(message: &str) -> Option<FailureCause> {
+    let has = |phrase: &str| message.contains(phrase);
+    if message.starts_with("there is no namespace") {
+        Some(FailureCause::NamespaceMissing)
+    } else if message.starts_with("quota ") {
+        Some(FailureCause::QuotaExceeded)
+    } else if has("unknown query parameter") || (has("query parameter") && has("fit")) {
+        Some(FailureCause::UnknownParameter)
+    } else if has("no machine that is there") {
+        Some(match has("has only") {
+            true => FailureCause::NodeTooSmall,
+            false => FailureCause::NoSuitableNode,
+        })
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_error_body_gains_its_cause() {
+        let released = serde_json::json!({
+            "code": "PRISM-R001",
+            "message": "no machine that is there can run it: vm has only 2 cpu in all",
+            "reason": "invalid",
+            "retryable": false,
+            "outcome": "not_applied",
+            "request_id": "r1",
+            "details": {},
+        });
+        let body = with_error_cause(serde_json::from_value(released).unwrap());
+        assert_eq!(body.cause, Some(FailureCause::NodeTooSmall));
+        assert_eq!(error_cause("there is no job x"), None);
+    }
+
+    #[test]
+    fn released_placement_reasons_gain_their_causes() {
+        for (reason, cause) in [
+            (
+                "can make no sandbox",
+                Some(FailureCause::SandboxUnavailable),
+            ),
+            ("lacks the image debian", Some(FailureCause::ImageMissing)),
+            ("has 1 cpu free", None),
+        ] {
+            assert_eq!(candidate_cause(reason), cause, "{reason}");
+        }
+    }
+}

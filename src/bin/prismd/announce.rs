@@ -84,7 +84,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         ),
         Err(why) => {
             tracing::warn!("cannot save a prismctl context for this server: {why}");
-            format!("none; make one with: {add}")
+            format!("none; to create one, run: {add}")
         }
     };
     tokio::spawn(follow(

@@ -35,7 +35,7 @@ fn a_server_outlives_a_hangup_and_starts_without_its_contexts() {
     run(r#"mkdir -p s1/prism/contexts.toml
 limited='env --default-signal=HUP' first
 kill -HUP "${pid[s1]}"; soon grep SIGHUP s1.log
-$(sed -n 's/.*make one with: //p' s1.out); prismctl info"#);
+$(sed -n 's/.*to create one, run: //p' s1.out); prismctl info"#);
 }
 
 #[test]

@@ -84,7 +84,7 @@ markers! {
     /// Memory shared with other runs was exhausted.
     SharedMemoryLimit = "ran out",
     /// An out-of-memory kill that may not be why the run ended.
-    ProcessKilled = "the out-of-memory killer stopped a process during the run"
+    ProcessKilled = "the kernel killed a process during the run for lack of memory"
         | "the kernel killed a program for memory meanwhile",
     /// Precedes destinations that the network rules denied.
     NetworkBlocked = "the `network` rules blocked access to" | "`network` did not let it reach",

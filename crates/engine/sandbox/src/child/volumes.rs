@@ -69,15 +69,7 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
         let flags = match rustix::fs::statvfs(&path).map_err(io::Error::from) {
             // Another mount covers it. One that is left out for another error would look like an empty folder.
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-            found => {
-                found
-                    .step(format_args!(
-                        "{}{}",
-                        MessageMarker::MountSource,
-                        path.display()
-                    ))?
-                    .f_flag
-            }
+            found => found.step(format_args!("mount {}", path.display()))?.f_flag,
         };
         let is_named_so = launch
             .volumes()

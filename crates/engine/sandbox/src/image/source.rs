@@ -55,29 +55,14 @@ impl Source {
     ) -> Result<Self, ImageError> {
         let label = path.display().to_string();
         let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-            .map_err(|error| {
-                ImageError::layout(
-                    &label,
-                    format!(
-                        "{cannot_open}: {error}",
-                        cannot_open = MessageMarker::ImageUnreadable
-                    ),
-                )
-            })?;
+            .map_err(|error| ImageError::layout(&label, cannot_open(error)))?;
         let stat = rustix::fs::fstat(&handle)
             .map_err(|error| ImageError::layout(&label, format!("cannot stat it: {error}")))?;
         let content = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Directory => Content::Directory(handle),
             FileType::RegularFile => {
-                let file = reopen(&handle, OFlags::RDONLY).map_err(|error| {
-                    ImageError::layout(
-                        &label,
-                        format!(
-                            "{cannot_open}: {error}",
-                            cannot_open = MessageMarker::ImageUnreadable
-                        ),
-                    )
-                })?;
+                let file = reopen(&handle, OFlags::RDONLY)
+                    .map_err(|error| ImageError::layout(&label, cannot_open(error)))?;
                 archive(file, limits, spool, &label)?
             }
             _ => return Err(ImageError::layout(label, "neither a file nor a directory")),
@@ -123,13 +108,7 @@ impl Source {
             Ok(handle) => handle,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                return Err(self.wrong(
-                    name,
-                    format!(
-                        "{cannot_open}: {error}",
-                        cannot_open = MessageMarker::ImageUnreadable
-                    ),
-                ));
+                return Err(self.wrong(name, cannot_open(error)));
             }
         };
         let stat = rustix::fs::fstat(&handle)
@@ -137,18 +116,15 @@ impl Source {
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
             return Err(self.wrong(name, "not a regular file (links are not followed)"));
         }
-        let file = reopen(&handle, OFlags::RDONLY).map_err(|error| {
-            self.wrong(
-                name,
-                format!(
-                    "{cannot_open}: {error}",
-                    cannot_open = MessageMarker::ImageUnreadable
-                ),
-            )
-        })?;
+        let file = reopen(&handle, OFlags::RDONLY)
+            .map_err(|error| self.wrong(name, cannot_open(error)))?;
         let size = u64::try_from(stat.st_size).unwrap_or_default();
         Ok(Some(Slice::new(Arc::new(file), 0, size)))
     }
+}
+
+fn cannot_open(error: impl std::fmt::Display) -> String {
+    format!("{}: {error}", MessageMarker::ImageUnreadable)
 }
 
 fn find(

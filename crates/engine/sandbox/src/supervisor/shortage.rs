@@ -280,10 +280,11 @@ impl Supervisor {
                     "this account has reached its limit of {most} {processes} (`ulimit -u`); stop some, or raise the limit",
                     processes = MessageMarker::AnyProcessLimit
                 ),
-                _ => "the node, container or service has reached its limit of processes and \
-                 threads; stop some, or raise the limit (docker run --pids-limit, or the \
-                 service's TasksMax=)"
-                    .to_owned(),
+                _ => format!(
+                    "the node, container or service has reached its limit of {}; stop some, or raise the limit (docker run --pids-limit, or the \
+                 service's TasksMax=)",
+                    MessageMarker::AnyProcessLimit
+                ),
             },
             Lack::Files => {
                 let most = getrlimit(Resource::Nofile).current;

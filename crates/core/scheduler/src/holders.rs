@@ -89,12 +89,13 @@ pub(crate) fn holders(state: &State, node: &Node, asks: Asks<'_>, part: Part) ->
         .into_iter()
         .map(|(_, name, held)| (name, held))
         .collect();
+    let only_others = named.is_empty();
     if part.of(&rest) > 0 {
         named.push(("others".to_owned(), rest));
     }
     let parts = named.iter().enumerate().map(|(n, (name, held))| {
         let verb = match n {
-            0 if name == "others" => " hold",
+            0 if only_others => " hold",
             0 => " holds",
             _ => "",
         };

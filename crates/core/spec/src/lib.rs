@@ -70,7 +70,9 @@ pub use repeat::{SEED, mean_and_spread};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
 pub use script::is_of_windows;
-pub use search::{Chooser, Chosen, Condition, Hyperband, Keep, Method, Plan, Population};
+pub use search::{
+    Chooser, Chosen, Condition, ExtendError, Hyperband, Keep, Method, Plan, Population, SpecChange,
+};
 pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,

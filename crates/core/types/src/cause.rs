@@ -30,6 +30,8 @@ pub enum FailureCause {
     QuotaExceeded,
     /// The route does not have a query parameter that the request uses.
     UnknownParameter,
+    /// A sweep cannot be extended because its project has changed.
+    ProjectChanged,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -49,6 +51,7 @@ impl FailureCause {
         Self::NamespaceMissing,
         Self::QuotaExceeded,
         Self::UnknownParameter,
+        Self::ProjectChanged,
     ];
 
     /// Reads the cause from a rejection, whose layout is fixed by the session protocol.

@@ -32,6 +32,8 @@ pub enum VaultError {
         "Vault is unavailable: {place}: {why}; check that it is reachable and unsealed: vault status; Prism will retry"
     )]
     Away {
+        /// The HTTP status, if Vault responded.
+        status: Option<u16>,
         /// What was asked.
         place: String,
         /// Why.
@@ -61,6 +63,7 @@ pub enum VaultError {
 #[derive(Debug)]
 pub(crate) enum Failed {
     Away(String),
+    Unavailable(u16, String),
     Refused(u16, String),
     Strange(String),
     File(VaultError),
@@ -82,6 +85,7 @@ impl Failed {
         let clean = |text: String| tame(&text.replace(&token.0, "(the token)"));
         match self {
             Self::Away(why) => Self::Away(clean(why)),
+            Self::Unavailable(status, why) => Self::Unavailable(status, clean(why)),
             Self::Refused(status, said) => Self::Refused(status, clean(said)),
             Self::Strange(why) => Self::Strange(clean(why)),
             other @ Self::File(_) => other,
@@ -92,7 +96,16 @@ impl Failed {
         let place = vault.place();
         let (mount, role) = (vault.mount(), vault.role());
         match self {
-            Self::Away(why) => VaultError::Away { place, why },
+            Self::Away(why) => VaultError::Away {
+                status: None,
+                place,
+                why,
+            },
+            Self::Unavailable(status, why) => VaultError::Away {
+                status: Some(status),
+                place,
+                why: format!("{status}: {why}"),
+            },
             Self::Strange(why) => VaultError::Strange { place, why },
             Self::File(why) => why,
             Self::Refused(status, said) => VaultError::Refused {

@@ -251,7 +251,7 @@ where
         }
         // 429, 472, 473: one that stands by.
         status @ (408 | 412 | 429 | 472 | 473 | 500..) => {
-            Err(Failed::Away(format!("{status}: {}", answer::errors(&body))))
+            Err(Failed::Unavailable(status, answer::errors(&body)))
         }
         status @ ..300 => Err(Failed::Strange(format!("HTTP status {status}"))),
         status => Err(Failed::Refused(status, answer::errors(&body))),

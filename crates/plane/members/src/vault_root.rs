@@ -108,7 +108,9 @@ impl ClusterListener {
                     Ok(found) => found,
                     // There is none of this name; Vault says so in several ways.
                     Err(VaultError::Refused { .. }) => continue,
-                    Err(VaultError::Away { why, .. }) if why.starts_with("500") => continue,
+                    Err(VaultError::Away {
+                        status: Some(500), ..
+                    }) => continue,
                     Err(why) => return Err(not_signed(&why)),
                 };
                 let good = check_authority(&found, unix_now());

@@ -49,6 +49,8 @@ fn error_cause(message: &str) -> Option<FailureCause> {
             true => FailureCause::NodeTooSmall,
             false => FailureCause::NoSuitableNode,
         })
+    } else if has("differs from the sweep in its project") {
+        Some(FailureCause::ProjectChanged)
     } else {
         None
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::listing::{Listing, of_reals};
-use super::{Condition, Method, Plan};
+use super::{Condition, ExtendError, Method, Plan, SpecChange};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
 use crate::values::{get, identity, identity_with, values};
@@ -67,7 +67,7 @@ impl JobSpec {
     ///
     /// # Errors
     /// Why the results that it has are none of that file.
-    pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, String> {
+    pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, ExtendError> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         self.same_work(file)?;
         let mut plan = plan_of(new);
@@ -82,18 +82,20 @@ impl JobSpec {
             if keep == Keep::OnlyItsOwn
                 && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
-                return Err(format!(
+                let message = format!(
                     "the file no longer includes the point {point} (use `prismctl sweep extend` to continue anyway)"
-                ));
+                );
+                return Err(message.into());
             }
             listing.merge(theirs.points)?;
             plan.points = listing.points;
         }
-        self.revised(file, plan)
+        Ok(self.revised(file, plan)?)
     }
 
     /// Refuses a file whose results could not stand beside those of the sweep.
-    fn same_work(&self, file: &Self) -> Result<(), String> {
+    fn same_work(&self, file: &Self) -> Result<(), ExtendError> {
+        use SpecChange::{Command, Env, Other, Project};
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
         let names = |work: &SweepWork| {
@@ -104,47 +106,55 @@ impl JobSpec {
         };
         let same = [
             (
+                Other,
                 "list of runners, which cannot change",
                 names(old) == names(new),
             ),
-            ("script or command", old.runners == new.runners),
-            ("files", are_same(&self.files, &file.files)),
+            (Command, "script or command", old.runners == new.runners),
+            (Other, "files", are_same(&self.files, &file.files)),
             (
+                Other,
                 "installed packages",
                 self.env.get(crate::PACKAGES_VARIABLE) == file.env.get(crate::PACKAGES_VARIABLE),
             ),
-            ("env", self.env == file.env),
-            ("task", self.task == file.task),
-            ("image", self.image.is_written_as(&file.image)),
+            (Env, "env", self.env == file.env),
+            (Other, "task", self.task == file.task),
+            (Other, "image", self.image.is_written_as(&file.image)),
             (
+                Project,
                 "project or environment",
                 self.project.is_same_for_beams(&file.project),
             ),
             (
+                Other,
                 "outputs",
                 self.project.outputs.paths == file.project.outputs.paths,
             ),
-            ("repeat", old.repeat == new.repeat),
+            (Other, "repeat", old.repeat == new.repeat),
             (
+                Other,
                 "network, secrets, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),
-            ("isolation", self.isolation == file.isolation),
-            ("volumes", are_same(&self.volumes, &file.volumes)),
-            ("checkpoints", self.checkpoints == file.checkpoints),
-            ("after", are_same(&self.after, &file.after)),
-            ("objective", old.objective == new.objective),
+            (Other, "isolation", self.isolation == file.isolation),
+            (Other, "volumes", are_same(&self.volumes, &file.volumes)),
+            (Other, "checkpoints", self.checkpoints == file.checkpoints),
+            (Other, "after", are_same(&self.after, &file.after)),
+            (Other, "objective", old.objective == new.objective),
             (
+                Other,
                 "early_stop",
                 old.early_stop == new.early_stop && time(self) == time(file),
             ),
             (
+                Other,
                 "aggregate, which can be changed but not removed (use `aggregate: \"true\"` as a no-op)",
                 old.aggregate.is_none() || new.aggregate.is_some(),
             ),
         ];
-        if let Some((what, _)) = same.iter().find(|(_, same)| !same) {
-            return Err(format!("the file differs from the sweep in its {what}"));
+        if let Some(&(change, what, _)) = same.iter().find(|(_, _, same)| !same) {
+            let message = format!("the file differs from the sweep in its {what}");
+            return Err(ExtendError { change, message });
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 mod choose;
 mod conditions;
 mod extend;
+mod extend_error;
 mod hyperband;
 mod listing;
 mod population;
@@ -13,6 +14,7 @@ mod withdrawn;
 pub use choose::{Chooser, Chosen};
 pub use conditions::Condition;
 pub use extend::Keep;
+pub use extend_error::{ExtendError, SpecChange};
 pub use hyperband::Hyperband;
 pub use population::Population;
 use serde::{Deserialize, Serialize};

@@ -45,7 +45,11 @@ fn run(w: &mut World, job: JobId) -> Vec<Vec<u32>> {
     stages
 }
 
-fn extend(w: &mut World, job: JobId, next: impl Fn(&JobSpec) -> Result<JobSpec, String>) {
+fn extend<E: std::fmt::Debug>(
+    w: &mut World,
+    job: JobId,
+    next: impl Fn(&JobSpec) -> Result<JobSpec, E>,
+) {
     let spec = next(w.job(job).spec()).unwrap().into();
     let to = Submission {
         id: job,
@@ -152,6 +156,7 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
     assert!(
         fewer
             .unwrap_err()
+            .message
             .contains(r#"no longer includes the point {"x":1}"#)
     );
 }

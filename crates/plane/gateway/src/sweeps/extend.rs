@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use prism_spec::{JobSpec, Keep, WireKind};
+use prism_spec::{ExtendError, JobSpec, Keep, SpecChange, WireKind};
 use prism_state::{Command, Incomplete, Submission};
-use prism_types::{JobId, Reason};
+use prism_types::{FailureCause, JobId, Reason};
 
 use crate::app::App;
 use crate::ask::Ask;
@@ -91,7 +91,7 @@ fn revised(
     file: Option<&JobSpec>,
     points: u32,
     retry: bool,
-) -> Result<(Incomplete, JobSpec), String> {
+) -> Result<(Incomplete, JobSpec), ExtendError> {
     let Some(file) = file else {
         return Ok((
             Incomplete {
@@ -120,13 +120,17 @@ fn revised(
 }
 
 /// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
-fn refused(old: &JobSpec, why: &str, has_best: bool) -> Refusal {
-    let hint = match has_best && ["command", "env"].iter().any(|part| why.ends_with(part)) {
+fn refused(old: &JobSpec, why: &ExtendError, has_best: bool) -> Refusal {
+    let hint = match has_best && matches!(why.change, SpecChange::Command | SpecChange::Env) {
         true => ", or the best beam of an earlier sweep that it refers to has changed",
         false => "",
     };
-    Refusal::new(
+    let refusal = Refusal::new(
         Reason::Conflict,
         format!("{} cannot be extended: {why}{hint}", old.name),
-    )
+    );
+    match why.change {
+        SpecChange::Project => refusal.with_cause(FailureCause::ProjectChanged),
+        _ => refusal,
+    }
 }

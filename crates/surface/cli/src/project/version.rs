@@ -65,12 +65,12 @@ fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
 }
 
 /// Where it is the project that differs from an earlier one, names its likeliest file.
-pub fn note_newest(submission: &Submission, why: &str) {
+pub fn note_newest(submission: &Submission, project_changed: bool) {
     let files = submission
         .local
         .uploads
         .iter()
-        .filter(|_| why.contains("its project"))
+        .filter(|_| project_changed)
         .flat_map(|(root, manifest)| {
             manifest
                 .files()

@@ -75,15 +75,17 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
         "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires,Result,InvocationID,StatusText"
     ));
     let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
-    let found = match (value("ActiveState=")?, value("NRestarts=")) {
-        ("failed", _) => "has failed",
-        ("activating", Some("0")) if value("SubState=") != Some("auto-restart") => "is not ready",
-        ("activating", _) => "keeps failing and restarting",
+    let (found, is_starting) = match (value("ActiveState=")?, value("NRestarts=")) {
+        ("failed", _) => ("has failed", false),
+        ("activating", Some("0")) if value("SubState=") != Some("auto-restart") => {
+            ("is not ready", true)
+        }
+        ("activating", _) => ("keeps failing and restarting", false),
         ("inactive", _) if scope.is_empty() => return without_disk(name, value("Requires=")?),
         _ => return None,
     };
-    let since = match (found, value("InvocationID=")) {
-        ("is not ready", Some(start)) => format!("_SYSTEMD_INVOCATION_ID={start}"),
+    let since = match (is_starting, value("InvocationID=")) {
+        (true, Some(start)) => format!("_SYSTEMD_INVOCATION_ID={start}"),
         _ => "--boot".to_owned(),
     };
     let journal = output(&format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_api::{JobView, Op};
 use prism_client::Ask;
 use prism_spec::Submission;
-use prism_types::{JobState, Reason};
+use prism_types::{FailureCause, JobState, Reason};
 
 use super::earlier::TRIED;
 use super::{by_hand, limits, overtaken};
@@ -260,7 +260,8 @@ impl Drive<'_> {
                 "starting a new run: {}",
                 why.message().split("; ").next().unwrap_or_default()
             ));
-            crate::project::version::note_newest(self.submission, why.message());
+            let project_changed = why.has_cause(FailureCause::ProjectChanged);
+            crate::project::version::note_newest(self.submission, project_changed);
         }
         if new {
             return self.submit(None).await;

@@ -1,6 +1,6 @@
 //! Lets a local run reuse an earlier run's directory when its file only adds points or changes limits.
 
-use prism_spec::{JobSpec, Keep, Submission};
+use prism_spec::{JobSpec, Keep, SpecChange, Submission};
 use prism_types::JobState;
 
 use super::home::Home;
@@ -106,7 +106,7 @@ impl Home {
                 out.note(&format!(
                     "starting a new run, separate from the earlier {name}: {why}"
                 ));
-                crate::project::version::note_newest(file, why);
+                crate::project::version::note_newest(file, why.change == SpecChange::Project);
             }
             return Ok(self);
         };

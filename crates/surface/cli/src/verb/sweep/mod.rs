@@ -16,6 +16,7 @@ pub use doubts::all as doubts;
 use prism_api::{Op, SweepView};
 use prism_client::Ask;
 use prism_spec::Submission;
+use prism_types::FailureCause;
 use serde_json::Value;
 pub use show::{ended, listing, one};
 
@@ -215,7 +216,9 @@ async fn extend_by(
     let answer = server
         .ask(ask.json(&crate::project::upload::body(server, file).await?))
         .await;
-    answer.inspect_err(|e| crate::project::version::note_newest(file, e.message()))
+    answer.inspect_err(|e| {
+        crate::project::version::note_newest(file, e.has_cause(FailureCause::ProjectChanged))
+    })
 }
 
 fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {

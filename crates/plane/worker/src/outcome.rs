@@ -54,13 +54,8 @@ pub(crate) fn collect(
         && let Some(why) =
             beam::never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
     {
-        add(
-            &mut report.detail,
-            &format!(
-                "it {cannot_stop}: {why}",
-                cannot_stop = MessageMarker::NoEarlyStop
-            ),
-        );
+        let note = format!("it {}: {why}", MessageMarker::NoEarlyStop);
+        add(&mut report.detail, &note);
     }
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
@@ -96,14 +91,9 @@ pub(crate) fn collect(
         _ => String::new(),
     };
     if let Some(e) = unread.take() {
-        add(
-            &mut report.detail,
-            &format!(
-                "{its_result} {may_be_missing}: its output could not be read: {e}",
-                its_result = MessageMarker::ResultProblem,
-                may_be_missing = MessageMarker::MaybeMissing
-            ),
-        );
+        let (result, missing) = (MessageMarker::ResultProblem, MessageMarker::MaybeMissing);
+        let note = format!("{result} {missing}: its output could not be read: {e}");
+        add(&mut report.detail, &note);
     }
     TaskOutcome {
         task,

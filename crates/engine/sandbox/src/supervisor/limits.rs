@@ -87,16 +87,7 @@ pub fn name_them(
             n => format!("{n} times"),
         };
         notes.push(format!("{limit} {} {times}", MessageMarker::ProcessLimit));
-        // The kernel counts a refusal here too where a group above has less room.
-        let is_less = |free: u64| free < u64::from(pids);
-        if cgroup::free_processes().is_some_and(is_less)
-            && let Some(all) = cgroup::SharedLimit::processes().limit
-        {
-            notes.push(format!(
-                "the more likely cause is the shared limit of {all} for this account, service or container {setting}",
-                setting = MessageMarker::LikelySharedLimit
-            ));
-        }
+        notes.extend(shared_process_limit(pids.into()));
     }
     let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
     notes.extend(
@@ -108,6 +99,16 @@ pub fn name_them(
     notes.extend(files.told(report, memory));
     notes.extend(run.cut.iter().flatten().cloned());
     report.detail = notes.join("; ");
+}
+
+/// The kernel also counts a refused fork against a run when a parent cgroup has less room than `pids`.
+fn shared_process_limit(pids: u64) -> Option<String> {
+    cgroup::free_processes().filter(|free| *free < pids)?;
+    let all = cgroup::SharedLimit::processes().limit?;
+    Some(format!(
+        "the more likely cause is the shared limit of {all} for this account, service or container {}",
+        MessageMarker::LikelySharedLimit
+    ))
 }
 
 /// What a run's files took of its memory when its program was over; nothing for those on a disk.

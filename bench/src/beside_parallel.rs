@@ -1,4 +1,4 @@
-//! `beside-parallel`: the example "turbine" by `prismctl run`, beside the same commands by GNU parallel.
+//! `beside-parallel`: compares `prismctl run` with GNU parallel on the "turbine" example.
 
 use anyhow::Result;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! `beside-xargs`: what people hand to `xargs -P` on one machine, given to Prism instead, with as many at once.
+//! `beside-xargs`: compares Prism with `xargs -P` on one machine, at the same concurrency.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! `burst`: sandboxes from none to all alive at once on one node, then none again, and what is left of them.
+//! `burst`: starts many concurrent sandboxes on one node, removes them and checks for leaks.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

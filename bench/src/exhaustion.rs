@@ -1,4 +1,4 @@
-//! `exhaustion`: how long a small command takes in one sandbox, alone and beside one that takes all it can get. Over HTTP.
+//! `exhaustion`: latency of a small sandbox command over HTTP, with and without a neighbour that exhausts its resources.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! `failover`: three servers under load; the leader is killed without warning, again and again. How long until a write is acknowledged
-//! again, and whether anything that was acknowledged is lost or recorded twice.
+//! `failover`: repeatedly kills the leader of three servers under load. Measures the time until writes succeed again, and checks
+//! for lost or duplicated acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Many sandboxes at once, over HTTP.
+//! Manages many concurrent sandboxes over HTTP.
 
 use std::time::{Duration, Instant};
 

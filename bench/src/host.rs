@@ -1,4 +1,4 @@
-//! What a figure was measured on.
+//! Describes the host that a benchmark ran on.
 
 use std::fs;
 

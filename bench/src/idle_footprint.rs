@@ -1,4 +1,4 @@
-//! `idle-footprint`: memory and processor time of a real `prismd` that has nothing to do, its supervisor included.
+//! `idle-footprint`: memory and CPU time of an idle `prismd` and its supervisor.
 
 use std::fs::{self, File};
 use std::path::Path;

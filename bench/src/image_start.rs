@@ -1,4 +1,5 @@
-//! `image-start`: a command on an image from a registry on loopback, by `prismctl run` and by `docker run`, each with its daemon. Needs root.
+//! `image-start`: compares `prismctl run` with `docker run`, each with its daemon, on an image from a loopback registry. Needs
+//! root.
 
 use anyhow::Result;
 use serde_json::{Value, json};

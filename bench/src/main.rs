@@ -61,37 +61,37 @@ struct Bench {
 const BENCHES: &[Bench] = &[
     Bench {
         name: "beside-parallel",
-        about: "a sweep of a project with packages, data and outputs, beside GNU parallel",
+        about: "a project sweep with packages, data and outputs, compared with GNU parallel",
         run: beside_parallel::run,
     },
     Bench {
         name: "beside-xargs",
-        about: "short programs, programs with threads and compilations, beside `xargs -P` with as many at once",
+        about: "short, multithreaded and compiler tasks, compared with `xargs -P` at the same concurrency",
         run: beside_xargs::run,
     },
     Bench {
         name: "burst",
-        about: "sandboxes all alive at once on one node, then all gone",
+        about: "starting and removing many concurrent sandboxes on one node",
         run: burst::run,
     },
     Bench {
         name: "exhaustion",
-        about: "a small command in a sandbox, alone and beside one that takes all it can get",
+        about: "sandbox command latency, with and without a neighbour that exhausts its resources",
         run: exhaustion::run,
     },
     Bench {
         name: "failover",
-        about: "leader killed under load until a write is acknowledged again; what was lost",
+        about: "write downtime and data loss when the leader is killed under load",
         run: failover::run,
     },
     Bench {
         name: "idle-footprint",
-        about: "memory and processor time of an idle single node",
+        about: "memory and CPU time of an idle single node",
         run: idle_footprint::run,
     },
     Bench {
         name: "image-start",
-        about: "the first command on an image from a registry, and later ones, beside `docker run`",
+        about: "cold and warm start times for a registry image, compared with `docker run`",
         run: image_start::run,
     },
     Bench {
@@ -101,17 +101,17 @@ const BENCHES: &[Bench] = &[
     },
     Bench {
         name: "sandbox-start",
-        about: "API create to the first byte of the first command's output",
+        about: "time from creating a sandbox to the first byte of its first command's output",
         run: sandbox_start::run,
     },
     Bench {
         name: "searches",
-        about: "searches that learn beside random search, with the same epochs, on the digits and three test functions",
+        about: "adaptive versus random search with equal epochs, on the digits example and three test functions",
         run: searches::run,
     },
     Bench {
         name: "slow-members",
-        about: "GET /cluster/resources and others while 5 of 50 workers have fallen silent",
+        about: "latency of GET /cluster/resources and other queries with 5 of 50 workers unresponsive",
         run: slow_members::run,
     },
     Bench {
@@ -121,17 +121,17 @@ const BENCHES: &[Bench] = &[
     },
     Bench {
         name: "task-overhead",
-        about: "no-op tasks: submit, decide, commit, worker session, result, without a process",
+        about: "overhead per no-op task from submission to result, without starting a process",
         run: task_overhead::run,
     },
     Bench {
         name: "task-throughput",
-        about: "tasks of /bin/true, plain and sandboxed, beside a bare loop of the same program",
+        about: "throughput of sandboxed and unsandboxed /bin/true tasks, compared with a bare loop",
         run: task_throughput::run,
     },
     Bench {
         name: "worker-scale",
-        about: "what 100 to 5,000 workers cost that are only there; tasks/s of 1 to 64",
+        about: "server cost of 100 to 5,000 idle workers; tasks/s with 1 to 64 workers",
         run: worker_scale::run,
     },
 ];

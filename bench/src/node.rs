@@ -1,4 +1,4 @@
-//! A whole node in this process, reached over HTTP as anyone would.
+//! An in-process node, accessed through the HTTP API.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The control plane and real workers in this process, over a real store on disk, with a runtime that runs nothing.
+//! An in-process control plane and workers, with a real on-disk store and a no-op runtime.
 
 use std::path::Path;
 use std::sync::Arc;

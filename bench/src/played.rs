@@ -1,5 +1,5 @@
-//! Workers that are played in this process: each has joined with a token, has a certificate and a session over mutual TLS, and sends the
-//! heartbeats that a real one sends.
+//! In-process simulated workers. Each joins with a token, holds a certificate and a mutual TLS session, and sends real
+//! heartbeats.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `sandbox-start`: from the request for a sandbox to the first byte that its first command wrote, over HTTP.
+//! `sandbox-start`: time from the HTTP request that creates a sandbox to the first output byte of its first command.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Real servers as processes of this machine, reached as anyone would reach them.
+//! Runs real servers as local processes and connects to them as a client.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

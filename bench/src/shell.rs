@@ -1,4 +1,4 @@
-//! Commands as people type them, in a home of their own.
+//! Runs shell commands with a separate home directory.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

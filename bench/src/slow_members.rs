@@ -1,8 +1,8 @@
-//! `slow-members`: how long questions about all nodes take while some nodes have fallen silent, and when those are named.
+//! `slow-members`: latency of cluster-wide queries while some nodes are unresponsive, and the time until those nodes are
+//! reported.
 //!
-//! The server is a `prismd` of its own, the workers are played here over mutual TLS. Those that fall silent are not stopped: their
-//! connections stay open, and nothing that comes on them is read or answered any more, as with a machine that hangs or a network that
-//! swallows everything.
+//! The server is a separate `prismd`; workers are simulated over mutual TLS. Unresponsive workers keep their connections open but
+//! stop reading and replying, like a hung machine or a network that drops all packets.
 
 use std::sync::mpsc;
 use std::thread::JoinHandle;

@@ -1,4 +1,4 @@
-//! Small arithmetic on measurements.
+//! Basic statistics for measurements.
 
 use std::time::Duration;
 

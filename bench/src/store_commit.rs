@@ -1,5 +1,5 @@
-//! `store-commit`: durable commits per second with few and many callers on the real store, with its log on disk; on three servers
-//! of this machine; and on an etcd of this machine.
+//! `store-commit`: durable commits per second at low and high concurrency, on one on-disk store, three local servers and a local
+//! etcd.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `task-throughput`: tasks of `/bin/true`, plain and sandboxed, beside a bare loop of the same program on as many processors.
+//! `task-throughput`: compares sandboxed and unsandboxed `/bin/true` tasks with a bare loop on the same number of CPUs.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};

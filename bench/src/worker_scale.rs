@@ -1,8 +1,6 @@
-//! `worker-scale`: what workers cost a server that only keeps them, how fast many join at once, and how the rate of no-op tasks changes
-//! with the number of workers that share it.
+//! `worker-scale`: the server-side cost of idle workers, the concurrent join rate, and no-op task throughput by worker count.
 //!
-//! The server is a `prismd` of its own. The workers are played in this process: each has joined with a token, has a certificate and a
-//! session over mutual TLS, and sends the heartbeats that a real one sends.
+//! The server is a separate `prismd`. Workers are simulated in this process, with real joins, mutual TLS sessions and heartbeats.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Each bench at its smallest: one JSON object with the metrics that are promised, every one of them a number.
+//! Runs each benchmark at its smallest scale and checks that it prints one JSON object with the expected numeric metrics.
 
 use std::process::{Command, Output};
 

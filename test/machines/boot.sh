@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# boot.sh SUITE FOLDER COMMAND [ARGUMENT...]: boots a virtual machine with that Debian, runs a command here beside it, and ends both.
+# boot.sh SUITE FOLDER COMMAND [ARGUMENT...]: boots a Debian SUITE VM, runs COMMAND on the host, then stops both.
 #
 #     boot.sh bookworm target/release ssh -t root@machine
 #     boot.sh bookworm target/release ssh anna@machine /files/prismctl doctor
 #
-# The machine has the Debian's own kernel, systemd and control groups, root and the account anna, and no network but the port that
-# it is logged in at. FOLDER is found in it as /files. Each boot begins with the same disk, and what is written is forgotten. The
-# command's `ssh` knows the machine by that name. Needs what disk.sh needs, qemu-system-x86 and iproute2; no KVM.
+# The VM has that release's kernel, systemd and cgroups, the accounts root and anna, and no network except its SSH port. FOLDER
+# appears as /files. Disk writes are discarded after each boot. COMMAND reaches the VM with `ssh` as host `machine`. Needs the
+# dependencies of disk.sh, qemu-system-x86 and iproute2, but not KVM.
 set -eu
 here=$(dirname "$0")
 disk=$("$here/disk.sh" "$1")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# check.sh: runs the checks in the machine that boot.sh has booted, as root and as anna, who each log in. A check prints one line.
-# The folder that boot.sh was given has the package and the test program `escape`. PRISM_TEST_LONG=1 leaves nothing out.
+# check.sh: logs in to the VM started by boot.sh as root and as anna and runs the checks, printing one line each. The directory
+# passed to boot.sh must contain the package and the `escape` test binary. PRISM_TEST_LONG=1 runs every check.
 set -u
 tar -C "$(dirname "$0")/checks" -c --exclude=__pycache__ . |
     ssh root@machine 'mkdir /checks && tar -x -C /checks --no-same-owner && chmod -R a+rX /checks' || exit 2

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# containers.sh DIRECTORY: checks the prismctl and prismd of a directory in plain Docker containers, as CI services, devcontainers and
-# Kubernetes have them: few privileges, Docker's own filter of system calls, a covered /proc, everything on an overlay, no network.
-# A check prints one line. Uses the Docker engine that answers, else one of its own, which ends with it; needs Debian's docker.io.
+# containers.sh DIRECTORY: tests the prismctl and prismd in DIRECTORY in Docker containers like those of CI, devcontainers and
+# Kubernetes: few privileges, default seccomp filter, masked /proc, overlay filesystem, no network. Prints one line per check.
+# Uses the running Docker engine or starts a temporary one. Needs Debian's docker.io.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 programs=$(cd "$1" && pwd)

@@ -1,11 +1,9 @@
-/* Delay and reordering of packets where the kernel has no netem: carries frames between two network devices, each after a time of its
- * own, so that they overtake each other.
+/* Delays and reorders packets on kernels without netem. Forwards frames between two network devices, delaying each independently.
  *
  *   delay ONE OTHER LEAST_MS MOST_MS
  *
- * Both devices must be without address and bridge, and let no kernel answer on them (`ip link set ... arp off`). Frames keep what the
- * kernel knows of them (checksums still to be made, segments still to be cut), which goes with them in a header. After SIGTERM what still
- * waits is sent at once, and one line says what was done:
+ * Both devices must have no address, no bridge and ARP disabled (`ip link set ... arp off`). A header on each frame preserves its
+ * checksum and segmentation offload metadata. On SIGTERM, the program flushes queued frames and prints a summary:
  *
  *   delayed FRAMES overtaken FRAMES lost FRAMES */
 

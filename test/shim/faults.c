@@ -1,13 +1,13 @@
-/* Faults of disk and clock for a program that is started with this library preloaded.
+/* Preloaded library that injects disk and clock faults.
  *
- * The file that PRISM_SHIM names is mapped: a counter of four bytes, four that count the faults given, then text. Whoever
- * changes the text adds one to the counter afterwards. Each line of the text is a rule:
+ * Maps the file named by PRISM_SHIM: a 4-byte version counter, a 4-byte count of injected faults, then text. Writers must
+ * increment the version after changing the text. Each line of the text is a rule:
  *
- *   CALL PREFIX ERROR AFTER     the call fails with this number from errno.h on a path beneath PREFIX, after AFTER good ones
- *   CALL PREFIX ~MS AFTER       the call takes MS milliseconds longer
- *   clock - ~MS 0               the time of day is MS milliseconds ahead (or behind)
+ *   CALL PREFIX ERROR AFTER     fail with errno ERROR on paths under PREFIX, after AFTER successful calls
+ *   CALL PREFIX ~MS AFTER       delay the call by MS milliseconds
+ *   clock - ~MS 0               shift the wall clock forwards (or backwards) by MS milliseconds
  *
- * CALL is open, write, sync, rename, truncate. Only calls through the C library are seen. */
+ * CALL is open, write, sync, rename or truncate. Only calls through the C library are intercepted. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -1,4 +1,4 @@
-//! The long mode of fuzzing: builds the fuzzer and passes everything on to it.
+//! `cargo xtask fuzz`: builds the fuzzer and forwards all arguments to it.
 
 use std::process::ExitCode;
 

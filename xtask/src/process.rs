@@ -1,4 +1,4 @@
-//! Runs a command to its end with its output kept aside, and with a deadline after which it and its descendants are killed.
+//! Runs a command and captures its output. Kills the command and its descendants on timeout.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The checkout: where it is, its files, and what cargo says about it. Read-only.
+//! Read-only access to the checkout's location, files and cargo metadata.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `cargo xtask torture` and `cargo xtask chaos`: builds the node and the program of a long mode, and runs it.
+//! `cargo xtask torture` and `cargo xtask chaos`: build the node and the soak test, then run the test.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! One sweep in a state of its own, with a node that is played.
+//! Runs one sweep on its own state machine with a simulated node.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! `searches`: what each search finds with the same number of epochs. The leader's own decisions choose and stop the beams, one at a time,
-//! so that a seed always gives the same figure.
+//! `searches`: compares search algorithms on the same epoch budget. The real leader logic chooses and stops beams one at a time,
+//! so each seed gives a reproducible result.
 
 mod leader;
 mod problems;

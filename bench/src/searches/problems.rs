@@ -1,4 +1,4 @@
-//! What is searched: the network of the digits example, and test functions behind a simulated learning curve.
+//! Search problems: the digits example's neural network, and test functions with a simulated learning curve.
 
 use std::collections::BTreeMap;
 use std::f64::consts::PI;

@@ -1,5 +1,5 @@
-//! Delay and reordering of packets, in user space: not every kernel has `netem`. A machine's wire is taken off the bridge, and a program
-//! (`test/shim/delay.c`) carries frames between it and another wire to the bridge, each after a time of its own.
+//! Delays and reorders packets in user space, because some kernels lack `netem`. A node's link is detached from the bridge, and
+//! `test/shim/delay.c` forwards its frames, delaying each independently.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! How the harness itself asks the servers: each call waits for its answer, and says at which server.
+//! The harness's blocking API client. Each call names the server to use.
 
 use std::future::Future;
 use std::time::Duration;

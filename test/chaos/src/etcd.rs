@@ -1,4 +1,4 @@
-//! An etcd that keeps the cluster's state: three members, each in a network namespace on the bridge.
+//! A three-member etcd for the cluster state, with each member in a network namespace on the bridge.
 
 use std::time::{Duration, Instant};
 

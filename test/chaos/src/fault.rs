@@ -1,5 +1,5 @@
-//! The faults: each is given to the cluster, held for a while and taken back, and has to leave a trace of its own, or it counts as not
-//! applied: a process that is gone or stopped, packets that were dropped, a disk without a byte, an exit code.
+//! Injects, holds and reverts faults. A fault counts as applied only with evidence: a dead or stopped process, dropped packets, a
+//! full disk or an exit code.
 
 use std::time::{Duration, Instant};
 

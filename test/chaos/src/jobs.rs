@@ -1,5 +1,5 @@
-//! The client of jobs: submits arrays of tasks, each under a key, and again under the same key until it is acknowledged. In the end each
-//! acknowledged job is there once, and each of its tasks has its result once.
+//! Submits array jobs, retrying with the same idempotency key until acknowledged. Finally checks that each acknowledged job
+//! exists once and each task has exactly one result.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

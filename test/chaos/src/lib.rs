@@ -1,8 +1,7 @@
-//! Chaos: a real cluster in network namespaces, clients that write down what they see, real faults in an order that a seed draws, and the
-//! checker of it all. Run by `cargo xtask chaos`.
+//! Chaos tests: injects a seeded sequence of faults into a real cluster in network namespaces and checks the history that clients
+//! recorded. Run by `cargo xtask chaos`.
 //!
-//! It knows Prism from outside: command lines and the API, by the client that other programs use. Callers: its own program, and the
-//! tests of the checker.
+//! Uses only Prism's command line and public API client.
 
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,9 @@
-//! Whether a history is linearizable: whether each call can be given a moment between its begin and its end so that, in the order of
-//! those moments, every answer is the one that a single object would have given.
+//! Linearizability checker: looks for an instant within each call such that, in that order, a single object would give the same
+//! responses.
 //!
-//! The search is that of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) as Lowe made it fast ("Testing for
-//! linearizability", 2017): calls that are given their moment are lifted out of a list of begins and ends, and what was tried once, the
-//! set of calls and the state after them, is not tried again. A call of which nobody knows what became of it has no end: it may count at
-//! any later moment, or never.
+//! Uses the search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with Lowe's optimisations ("Testing for
+//! linearizability", 2017): linearized calls are removed from a list of invocations and responses, and visited pairs of call set
+//! and state are memoised. A call with an unknown outcome may take effect at any later time, or never.
 
 use std::collections::HashSet;
 use std::fmt::Debug;

@@ -1,5 +1,4 @@
-//! Clients of the registers: threads that write and read a few namespaces through all servers, and write down what they asked for, when,
-//! and what they were answered.
+//! Register clients: threads that read and write a few namespaces through all servers and record requests, timings and responses.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
-//! `prism-chaos`: one run, as root, in a network namespace of its own. Prints a line for each fault and one JSON object at the end; ends
-//! with 0 when all was well and shown, with 1 when not, with 2 when it could not be run.
+//! `prism-chaos`: performs one run as root in its own network namespace. Prints a line per fault and a final JSON object. Exits
+//! with 0 if the run passed with enough coverage, 1 if it did not, and 2 if it could not run.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! One server or worker: its machine, its place, its small disk, and the process that may be gone at any moment.
+//! One server or worker: its network namespace, directory, small disk and process.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The process of a member, which may be gone at any moment.
+//! A cluster member's process, which may die at any time.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A namespace as a register: it is there or not, and its quota holds a number. Each change is a command in the store's log; each read is
-//! answered by the leader.
+//! Models a namespace as a register that is either absent or holds a number in its quota. Writes go through the store's log, and
+//! the leader serves reads.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! One run: the cluster comes about, clients begin, faults come one after the other, all is healed, and everything is looked at.
+//! One chaos run: start the cluster and clients, inject faults in sequence, heal the cluster and check the results.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,5 @@
-//! The cluster: three servers and five workers, each a process in a network namespace with a disk of its own, on one bridge; two of the
-//! workers are behind a router that translates addresses. If an etcd keeps the state, its three members are on the bridge too. The
-//! harness is in the bridge's namespace, and so are the clients.
+//! The test cluster: three servers and five workers on one bridge, each with its own network namespace and disk. Two workers are
+//! behind NAT. The optional etcd members share the bridge; the harness and clients run in the bridge's namespace.
 
 use std::time::{Duration, Instant};
 

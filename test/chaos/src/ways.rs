@@ -1,4 +1,4 @@
-//! The ways between the machines: what is cut, what is delayed, and how many packets met that.
+//! Partitions and delays links between nodes, and counts the affected packets.
 
 use anyhow::{Result, ensure};
 use prism_e2e::net::Machine;

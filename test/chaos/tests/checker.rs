@@ -1,4 +1,4 @@
-//! The checker takes what a register can have answered, and nothing else: by hand, and against a search through every order.
+//! Tests that the checker accepts exactly the valid register histories, using fixed cases and a brute-force search.
 
 use prism_chaos::linear::{Model, Span, Verdict, check};
 use prism_chaos::register::{Answer, Ask, Call, Register};

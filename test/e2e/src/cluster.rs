@@ -1,4 +1,4 @@
-//! Servers that are one cluster, and workers of theirs: beginning, joining, and what one of the servers says of all of them.
+//! Bootstraps a test cluster, joins servers and workers, and queries membership.
 
 use std::process::Command;
 

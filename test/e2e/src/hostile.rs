@@ -1,4 +1,4 @@
-//! Hostile input, one case after the other: each is refused as it should be, changes nothing, and leaves the server well.
+//! Runs hostile input cases and checks that each is rejected, changes nothing and leaves the server healthy.
 
 use anyhow::Result;
 use serde_json::Value;

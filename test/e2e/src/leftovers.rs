@@ -1,4 +1,4 @@
-//! What a node could leave behind on a host when it has ended: processes, mounts, control groups.
+//! Finds processes, mounts and cgroups leaked by a stopped node.
 
 use std::collections::BTreeSet;
 use std::fs;

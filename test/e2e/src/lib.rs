@@ -1,6 +1,6 @@
-//! The kit of the end-to-end tests: the real `prismd` and `prismctl` in directories of their own, killed and cleaned up by id.
+//! End-to-end test harness: runs the real `prismd` and `prismctl` in separate directories and cleans up their processes by PID.
 //!
-//! It knows Prism only from outside: command lines, HTTP, files. Callers: the tests beside it, one file for each promise.
+//! Uses only Prism's external interfaces: the command line, HTTP and files.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! Machines that are network namespaces: held by a process that waits, wired by lines of shell, gone with the place that they are of.
+//! Emulates machines with network namespaces. Each is held open by an idle process, configured by shell commands and removed with
+//! its test directory.
 
 use std::ffi::OsStr;
 use std::fs;

@@ -1,7 +1,7 @@
-//! Remembers every acknowledgement of a server, and checks after a crash that all of it is there, and once.
+//! Records every server acknowledgement and checks after a crash that each item exists exactly once.
 //!
-//! It asks with a token of its own, because idempotency keys belong to a token and `prismd` makes a new one at each start.
-//! What was asked for and not acknowledged may be there or not, but never twice: it is asked for again with the same key.
+//! The oracle has its own token, because idempotency keys are scoped to a token and `prismd` creates a new one at each start.
+//! Unacknowledged requests are retried with the same key and must never take effect twice.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A temporary directory that is all that the programs of a test see of the machine: home, configuration, state, data.
+//! A temporary directory holding the home, configuration, state and data directories of a test's programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};

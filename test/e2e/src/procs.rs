@@ -1,4 +1,4 @@
-//! Processes, as `/proc` shows them: which belong to a directory of ours, and how they end. Touches no others.
+//! Uses `/proc` to find and stop the processes that belong to a test directory. Never touches other processes.
 
 use std::collections::BTreeSet;
 use std::fs;

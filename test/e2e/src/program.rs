@@ -1,4 +1,4 @@
-//! A program that runs, with its output in files, and what it printed when it ended.
+//! Runs a program and captures its output in files.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;

@@ -1,4 +1,4 @@
-//! A `prismd dev` with a place of its own: started, killed, started again, and one that the tests of a file share.
+//! Starts, kills and restarts a `prismd dev` in its own directory. Also provides a server shared between tests.
 
 use std::fs;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Tests that are a few lines of bash, as people type them.
+//! Runs tests written as short bash scripts.
 
 use std::process::Command;
 use std::time::Duration;

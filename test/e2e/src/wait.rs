@@ -1,4 +1,4 @@
-//! Waits for conditions, with a deadline after which it says what never came true.
+//! Waits for a condition and reports which one was not met on timeout.
 
 use std::time::{Duration, Instant};
 

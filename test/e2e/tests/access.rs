@@ -1,5 +1,4 @@
-//! Promise: nobody gets in without a token, a token allows what its role and scope say, namespaces keep to themselves and to
-//! their quotas, every change has an audit event, and a repeated change is done once.
+//! Tests authentication, token roles and scopes, namespace isolation, quotas, audit events and idempotent changes.
 
 use std::collections::BTreeSet;
 

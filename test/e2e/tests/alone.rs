@@ -1,5 +1,5 @@
-//! Promise: the first command of the README runs whatever became of an earlier `prismd dev`, and a server that somebody chose
-//! is never replaced in silence.
+//! Tests that the README's first command works regardless of any earlier `prismd dev`, and that an explicitly selected server is
+//! never silently replaced.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};

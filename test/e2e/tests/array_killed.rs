@@ -1,4 +1,4 @@
-//! Promise: an accepted job of 100,000 tasks is recorded task by task, each once, though `prismd` is killed meanwhile. A fifth of them
+//! Tests that each of a job's 100,000 tasks is recorded exactly once when `prismd` is killed mid-run. Uses a fifth of the tasks
 //! without `--long`.
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Promise: work reaches the hosts and devices that it was given, and no others. Each test is a machine of its own, in namespaces.
+//! Tests that tasks and sandboxes can access only the hosts and devices granted to them. Each test runs in its own Linux
+//! namespaces.
 
 mod devices;
 mod network;

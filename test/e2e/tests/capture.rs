@@ -1,5 +1,5 @@
-//! Promise: a worker behind address translation works, and what goes between machines can be read by nobody on the way. The machines are
-//! network namespaces that the test makes itself: a server, a worker, and a router between them that translates and is listened on.
+//! Tests that a worker functions behind NAT and that traffic between nodes is encrypted. The server, worker and NAT router run in
+//! network namespaces, with packets captured on the router.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Promise: a step of the wall clock by an hour, either way, while everything runs, moves no lease, time limit, retry or sandbox.
+//! Tests that stepping the wall clock an hour forwards or backwards affects no lease, time limit, retry or sandbox.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Promise: the example of a whole cluster does what its README says: three servers and three workers, the leader killed, a worker cut
-//! off, and in the end every result is there once. With fewer tasks than people see by default.
+//! Runs the cluster example (three servers, three workers) with fewer tasks. Every result must be recorded exactly once despite a
+//! killed leader and a partitioned worker.
 
 use std::process::Command;
 use std::time::Duration;

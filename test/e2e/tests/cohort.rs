@@ -1,4 +1,5 @@
-//! Promise: servers that are to found a cluster together found exactly one, and whoever holds data or hears of a cluster never founds.
+//! Tests that servers bootstrapping together create exactly one cluster. A server that has data or discovers a cluster never
+//! bootstraps.
 
 use std::path::Path;
 use std::thread;

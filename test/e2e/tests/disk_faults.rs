@@ -1,5 +1,5 @@
-//! Promise: a full, read-only, slow or failing disk costs nothing that was acknowledged. New work is refused with the reason, what
-//! runs goes on, and a store that cannot know what the disk holds stops at once.
+//! Tests that a full, read-only, slow or failing disk loses no acknowledged data. New work is rejected with the reason, running
+//! work continues, and the store stops immediately if its on-disk state is uncertain.
 
 use prism_e2e::chaos::{Daemon, Shim, Tmpfs};
 use prism_e2e::{Oracle, Sandboxes, until};

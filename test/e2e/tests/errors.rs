@@ -1,5 +1,5 @@
-//! Promise: every error says what failed and why, the state of the work, what to run next and where its page is, in at most
-//! four lines without a secret; every code has a page, and some test meets it.
+//! Tests that every error gives the failure, cause, state of the work, next command and documentation page in at most four lines,
+//! without secrets. Every error code must have a page and a test.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};

@@ -1,5 +1,5 @@
-//! Promise: a cluster keeps its state in an etcd that is there: servers join, the end of one loses nothing that was acknowledged, and an
-//! etcd that is away or full costs time, not work. What is another's is refused by name.
+//! Tests clusters backed by an external etcd: servers join, and neither a server failure nor an unavailable or full etcd loses
+//! acknowledged work. Data with a different owner is rejected and identified.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Promise: what people hand over comes back as if they had run it by hand, once, and a failure says why at the first place they look.
+//! Tests everyday use: submitted commands behave as if run once in a shell, and failure reasons are easy to find.
 
 mod ahead;
 mod beside_server;

@@ -1,7 +1,7 @@
-//! Promise: whatever step a process fails at, the next start finds everything that was acknowledged, each thing once.
+//! Tests that acknowledged work is recovered exactly once after a failure at any step.
 //!
-//! Each failpoint of `prism-faults` is passed by a small workload with a panic, an abort, a `kill -9` or a failing disk there.
-//! Each point is run with one of the four, or with all under `--long`. What was seen is in `failpoints.json` of the target.
+//! A small workload hits each `prism-faults` failpoint with a panic, abort, `kill -9` or disk error: one of the four by default,
+//! all with `--long`. Results go to `failpoints.json` in the target directory.
 
 mod case;
 mod grown;

@@ -1,5 +1,5 @@
-//! Promise: on a terminal of 80 columns nothing is wider than it, a sandbox's own terminal works as one at home, lists that
-//! are watched follow, and in a pipe there is neither colour nor a bar.
+//! Tests terminal behaviour: output fits 80 columns, sandbox terminals act like local ones, watched lists update, and piped
+//! output has no colour or progress bar.
 
 use std::process::Command;
 

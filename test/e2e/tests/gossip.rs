@@ -1,5 +1,4 @@
-//! Promise: servers see each other come and go, their keys are replaced while they work, and one that is long gone is taken out only
-//! while the rest stays safe.
+//! Tests gossip membership and live key rotation. A long-absent server is removed only when that is safe for the cluster.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Promise: arguments and configuration that are wrong or hostile end with a sentence and the code for it, and print nothing
-//! that a terminal obeys.
+//! Tests that invalid or hostile arguments and configuration produce a message and the right code, without terminal control
+//! sequences.
 
 use std::os::unix::fs::PermissionsExt;
 

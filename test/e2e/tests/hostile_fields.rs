@@ -1,4 +1,4 @@
-//! Promise: every field of every request body that has a wrong type, range or form is refused with its name.
+//! Tests that a request field with an invalid type, range or format is rejected and named in the error.
 
 use prism_e2e::{Server, Trial};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Promise: a spec file that is wrong or hostile gets an error with its line or field and exit code 2, and nothing is begun.
+//! Tests that an invalid or hostile spec file starts nothing, reports the line or field, and exits with code 2.
 
 use prism_e2e::{Place, Server};
 

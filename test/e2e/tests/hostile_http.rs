@@ -1,5 +1,4 @@
-//! Promise: bytes that are no HTTP, or HTTP that two programs could read differently, are refused or cut off; a body is
-//! JSON or nothing.
+//! Tests that malformed or ambiguous HTTP is rejected or disconnected, and that bodies must be JSON or empty.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

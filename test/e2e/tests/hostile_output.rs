@@ -1,5 +1,5 @@
-//! Promise: what a task prints cannot take over a terminal, a table, a sweep or a log: people see it escaped, programs get
-//! its very bytes.
+//! Tests that task output cannot corrupt a terminal, table, sweep or log. Output is escaped for display and unchanged for
+//! programs.
 
 use prism_e2e::{Server, until};
 use serde_json::{Value, json};

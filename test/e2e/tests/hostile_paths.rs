@@ -1,4 +1,4 @@
-//! Promise: ids, paths, queries, cursors and keys that try to be something else are refused and reach nothing.
+//! Tests that injection attempts in IDs, paths, queries, cursors and keys are rejected.
 
 use prism_e2e::{Server, Trial};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Promise: a request that is wrong or hostile gets a 4xx with a reason, changes nothing, and leaves the server well.
+//! Tests that an invalid or hostile request gets a 4xx with a reason, changes nothing and leaves the server healthy.
 
 use prism_e2e::{Answer, Server, Shared};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Promise: whatever is not exactly a known token is refused without a word about which tokens exist.
+//! Tests that invalid tokens are rejected without revealing which tokens exist.
 
 use prism_e2e::{Api, Server, Trial};
 use serde_json::json;

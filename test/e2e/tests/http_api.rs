@@ -1,4 +1,4 @@
-//! Promise: programs get on with the API by the clients, proxies and browsers that they have.
+//! Tests API compatibility with common clients, proxies and browsers.
 
 mod bodies;
 mod browser;

@@ -1,5 +1,5 @@
-//! Promise: all of it goes over IPv6 too: joining, replication, sessions, gossip, what one server hands on to another, and `prismctl`; and
-//! over both at once, each server where it says it is.
+//! Tests joins, replication, sessions, gossip, request forwarding and `prismctl` over IPv6, and advertised addresses in
+//! dual-stack clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

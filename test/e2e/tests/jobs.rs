@@ -1,4 +1,4 @@
-//! Promise: jobs run as their files say, and every failure has a reason that the CLI and the API show.
+//! Tests that jobs follow their specs and that the CLI and API report a reason for every failure.
 
 use prism_e2e::{Place, Server, Shared, until};
 use serde_json::{Value, json};

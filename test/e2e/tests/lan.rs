@@ -1,5 +1,5 @@
-//! Promise: machines on one local network find their servers when they are told to look, and only then. Inside a network namespace that
-//! the test makes itself: nothing is sent to the network of this machine.
+//! Tests that nodes discover servers on the LAN only when discovery is enabled. Runs in a network namespace, so no traffic
+//! reaches the host's network.
 
 use prism_e2e::cluster::{founder, healthy, token, voters};
 use prism_e2e::net::{inside_one, wire};

@@ -1,5 +1,5 @@
-//! Promise: a machine joins with one token, runs work for its server over mutual TLS, and neither loses anything when the other goes
-//! away for a while.
+//! Tests that a worker joins with one token and runs tasks over mutual TLS, and that a temporary outage of either side loses
+//! nothing.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Promise: whatever is sent, and by however many at once, the server's memory stays within 64 MiB above idle.
+//! Tests that server memory stays within 64 MiB of idle, regardless of request content and concurrency.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Promise: common programs from Debian's packages print in a sandbox what they print outside. Needs root.
+//! Tests that common Debian programs give the same output inside and outside a sandbox. Needs root.
 
 use prism_e2e::Shared;
 

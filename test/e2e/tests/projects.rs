@@ -1,4 +1,4 @@
-//! Promise: a project runs as it is, with its environment, data, images and secrets, and its files come back.
+//! Tests that a project runs unmodified with its environment, data, images and secrets, and that its output files are returned.
 
 mod choosing;
 mod folders;

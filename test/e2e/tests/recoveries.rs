@@ -1,5 +1,5 @@
-//! Promise: killed at any moment under load, `prismd`, its supervisor, both, or `prismctl run` come back with everything that was
-//! acknowledged, each task with one result, and nothing left over of what ran.
+//! Kills `prismd`, its supervisor, both, or `prismctl run` at random times under load. Recovery must preserve acknowledged work,
+//! record one result per task and leak nothing.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! Promise: the root of a cluster is changed while everything goes on. A member that is away meanwhile comes along when it is back, a server
-//! that is killed in the middle goes on where it was, and nothing that was acknowledged is lost.
+//! Tests live root CA rotation. An offline member catches up, a killed server resumes the rotation, and no acknowledged data is
+//! lost.
 
 #![expect(
     clippy::too_many_lines,

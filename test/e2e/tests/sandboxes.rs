@@ -1,4 +1,4 @@
-//! Promise: a sandbox is an isolated Linux to run commands in, with files, streams, snapshots, and an end.
+//! Tests sandbox isolation, commands, files, streams, snapshots and termination.
 
 mod commands;
 mod copies;

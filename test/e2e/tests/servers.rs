@@ -1,5 +1,4 @@
-//! Promise: several servers keep the cluster's state together: each answers, and the end of any of them loses nothing that was
-//! acknowledged.
+//! Tests replicated servers: each serves requests, and losing any one loses no acknowledged data.
 
 use std::collections::BTreeMap;
 

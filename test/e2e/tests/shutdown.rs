@@ -1,4 +1,4 @@
-//! Promise: what ran goes on when only `prismd` dies, and nothing is left when it is told to end.
+//! Tests that running work survives a `prismd` crash and that a requested shutdown leaves nothing behind.
 
 use std::time::Duration;
 

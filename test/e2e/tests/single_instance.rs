@@ -1,5 +1,5 @@
-//! Promise: of a job with `single_instance: true` no two runs are ever there at the same time: not when a machine is cut off, not when
-//! `prismd` on it stands still, and each later run has the greater number. The machines are network namespaces that the test makes.
+//! Tests that runs of a `single_instance: true` job never overlap and have increasing numbers, even if a node is partitioned or
+//! its `prismd` is frozen. Nodes run in network namespaces.
 
 use std::fs;
 

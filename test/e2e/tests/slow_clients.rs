@@ -1,5 +1,5 @@
-//! Promise: clients that are slow, silent or many keep no good one out. (That they are cut off in time is tested with short
-//! times in the gateway; here are the real ones.)
+//! Tests that slow, idle or numerous clients cannot block others. Uses the real timeouts; the gateway's tests cover disconnection
+//! with short ones.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,5 +1,5 @@
-//! Promise: nobody waits for a machine that has fallen silent. What is asked of it is refused within seconds, by its name; what is told
-//! of all machines is told at once, and says which are missing.
+//! Tests that an unresponsive node blocks no caller. Requests to it fail within seconds and name the node; cluster-wide queries
+//! return immediately and list the missing nodes.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Promise: the server and the command line explain themselves: help, health, metrics, readings, OpenAPI, doctor.
+//! Tests help, health checks, metrics, resource readings, OpenAPI and `doctor`.
 
 use prism_e2e::{Place, Shared, until};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Promise: a sweep that is killed at any moment and started again goes on, and records every beam exactly once.
+//! Tests that a sweep killed at any time resumes on restart and records every beam exactly once.
 
 use std::time::Duration;
 

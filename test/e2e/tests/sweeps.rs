@@ -1,4 +1,4 @@
-//! Promise: a sweep file runs on this machine without a server and gives its aggregated result.
+//! Tests that a sweep file runs locally without a server and produces its aggregated result.
 
 mod again;
 mod answers;

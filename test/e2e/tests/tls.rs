@@ -1,7 +1,7 @@
-//! Promise: off loopback the API speaks TLS and nothing else. A server is known by its pin or authority, a client by its token or
-//! certificate; all of `prismctl` works over it; and no listener of ours off loopback takes plain text.
+//! Tests that non-loopback listeners require TLS and that all of `prismctl` works over it. Servers are verified by pin or CA, and
+//! clients by token or certificate.
 //!
-//! "Off loopback" is a network namespace with an interface that leads nowhere.
+//! The non-loopback address is an unconnected interface in a network namespace.
 
 #![expect(
     clippy::too_many_lines,

@@ -1,5 +1,5 @@
-//! Promise: a PKI mount of a Vault signs for a cluster's members. Members join and renew; while Vault is away or refuses, all goes on, nothing
-//! is used up, and it is said why; and Vault's root is changed while everything goes on.
+//! Tests member certificates signed by a Vault PKI mount: joining, renewal and live root rotation. While Vault is unavailable or
+//! denies requests, the cluster keeps running, failed attempts consume nothing, and the cause is reported.
 
 #![expect(
     clippy::too_many_lines,

@@ -1,4 +1,4 @@
-//! Numbers from a seed, always the same ones.
+//! A deterministic, seeded random number generator.
 
 /// SplitMix64.
 #[derive(Clone, Debug)]

@@ -1,9 +1,8 @@
-//! Every parser fed with mutated input: none may panic, whatever it reads.
+//! Fuzzes every parser with mutated input. No input may cause a panic.
 //!
-//! Property fuzzing on the stable compiler. Inputs are mutations of seeds; an input whose answer has a form that was not
-//! seen before (another error, another shape of success) joins the seeds, so that the search goes deeper by itself. That is
-//! a poorer guide than counters in the code, which stable offers no cheap way to read in the running process.
-//! `cargo xtask fuzz` runs it for long; `tests/quick.rs` runs it with fixed seeds.
+//! An input that produces a new kind of result (a new error or shape of success) joins the corpus. This is a weaker guide than
+//! coverage counters, which stable Rust cannot cheaply read in-process. `cargo xtask fuzz` does long runs; `tests/quick.rs` uses
+//! fixed seeds.
 
 #![forbid(unsafe_code)]
 

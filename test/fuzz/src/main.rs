@@ -1,4 +1,4 @@
-//! `prism-fuzz`: feeds every parser for some minutes with random seeds, or one of them with one input.
+//! `prism-fuzz`: fuzzes every parser for some minutes with random seeds, or runs one parser on one input.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Changes to an input: of bits, numbers, words, lines, nesting and whole parts.
+//! Mutates the bits, numbers, words, lines, nesting and sections of an input.
 
 use crate::dice::Dice;
 

@@ -1,4 +1,4 @@
-//! The parsers: what each is fed with, and how.
+//! The fuzz targets and their seed inputs.
 
 mod archives;
 mod records;

@@ -1,4 +1,4 @@
-//! Feeding one parser: mutate, feed, keep what is new, stop at the first panic.
+//! The fuzzing loop for one parser: mutate, run, keep inputs with new results, and stop at the first panic.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};

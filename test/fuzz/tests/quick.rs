@@ -1,4 +1,5 @@
-//! Every parser with fixed seeds: none panics, and what some promise (reads back, chunks do not matter) holds.
+//! Fuzzes every parser with fixed seeds. Checks for panics and, where applicable, round trips and independence from chunk
+//! boundaries.
 
 use prism_fuzz::{PARSERS, Until, run};
 

@@ -1,4 +1,4 @@
-"""In a container, as root or another user: a plain one allows no sandboxes, an open one does."""
+"""Checks, as root or another user, that sandboxes are unavailable in a default container and work in a permissive one."""
 
 import json
 import os

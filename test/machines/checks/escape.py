@@ -1,4 +1,4 @@
-"""As root and as an ordinary account: the probes that try to get out of sandboxes, in the test program that the repository has for them."""
+"""Runs the sandbox escape tests as root and as an unprivileged user."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""As root: the package is installed as a person does it, and the service is up."""
+"""Installs the package as root and checks that the service starts."""
 
 from kit import check, main, run
 

@@ -1,5 +1,5 @@
-"""What the checks share: how one is told, and how it runs a command. A check is a function with a sentence as its name; it asserts, and
-prints one line: `ok NAME` or `FAILED NAME: what was seen`."""
+"""Shared code for reporting checks and running commands. A check is a function with a descriptive name that makes assertions.
+Each prints one line: `ok NAME` or `FAILED NAME: details`."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""As root, at last: the package is removed and purged, and nothing of it is left but what people ran without a server in their homes."""
+"""Runs last, as root: removes and purges the package, and checks that only local runs in home directories remain."""
 
 import os
 

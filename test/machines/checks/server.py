@@ -1,4 +1,4 @@
-"""As root and as an ordinary account, each with a server that systemd runs: sandboxes, limits, and a restart while work runs."""
+"""Checks sandboxes, limits and a restart under load on a systemd-managed server, as root and as an unprivileged user."""
 
 import contextlib
 import io

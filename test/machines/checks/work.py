@@ -1,4 +1,4 @@
-"""As root and as an ordinary account: `doctor`, jobs, a sweep; before any server of this account runs."""
+"""Checks `doctor`, jobs and a sweep before the account has a server, as root and as an unprivileged user."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-//! Faults planted on purpose, to show that the simulation finds them. They live in the simulated shells only.
+//! Deliberate bugs that show the simulation can detect them. They exist only in simulated components.
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal,)+) => {

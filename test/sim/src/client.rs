@@ -1,5 +1,5 @@
-//! Clients: submit jobs under a key, repeat what is not answered with the same key, perhaps at another server, cancel the jobs that
-//! never end by themselves, and read.
+//! Simulated clients. They submit jobs, retry unanswered requests with the same idempotency key (possibly on another server),
+//! cancel endless jobs and read state.
 
 use std::collections::VecDeque;
 

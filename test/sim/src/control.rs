@@ -1,5 +1,5 @@
-//! The leader's loop, as `crates/plane/control/src/leader.rs` has it: takes proposals in rounds, decides each against memory,
-//! places what waits, commits all of it under its fence, and only then answers and acts.
+//! Models the leader loop in `crates/plane/control/src/leader.rs`: batch proposals, decide them in memory, schedule pending
+//! tasks, commit under the fence, and only then reply and act.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

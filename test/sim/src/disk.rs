@@ -1,5 +1,5 @@
-//! A server's disk: writes wait until a sync, which takes all that wait at once. A crash keeps some first part of what was
-//! being written, the last of it torn.
+//! A simulated server disk. Writes are buffered until a sync flushes them all. A crash keeps a prefix of the in-flight writes and
+//! tears the last one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What goes wrong: drawn from the kinds that the seed turned on, and undone when everything is healed.
+//! Injects faults of the kinds enabled by the seed, and reverts them when the cluster is healed.
 
 use crate::disk::Disk;
 use crate::log::Config;

@@ -1,7 +1,7 @@
-//! The control plane simulated from one seed: the real core and the real table of the store inside shells that follow the real
-//! ones step by step, with a network, disks, clocks and processes that fail. One thread, no clock, no I/O; one seed is one run.
+//! Deterministic simulation of the control plane. The real core and store table run inside models of their I/O layers, with
+//! network, disk, clock and process faults. It uses one thread and no real clock or I/O, so a seed determines the run.
 //!
-//! `docs/internals/testing.md` says what is real and what is modelled.
+//! See `docs/internals/testing.md` for which parts are real and which are modelled.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! `prism-sim`: runs seeds of the simulation, one of them with its trace, or the planted faults.
+//! `prism-sim`: runs many seeds, traces one seed, or checks that the deliberate bugs are detected.
 
 #![forbid(unsafe_code)]
 

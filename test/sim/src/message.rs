@@ -1,4 +1,4 @@
-//! What servers say to each other about the log.
+//! Consensus messages between servers.
 
 use std::sync::Arc;
 

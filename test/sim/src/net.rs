@@ -1,5 +1,5 @@
-//! The network: datagrams that are lost, doubled, late and out of order; sessions that keep their order, stall while a link is
-//! cut, and break.
+//! The simulated network. Datagrams can be lost, duplicated, delayed or reordered. Sessions preserve order, stall during
+//! partitions and can disconnect.
 
 use std::collections::{BTreeSet, VecDeque};
 

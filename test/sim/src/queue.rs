@@ -1,4 +1,4 @@
-//! What waits on a worker and what may start, as `crates/plane/worker/src/queue.rs` has it for tasks that are not short.
+//! Models the worker's task queue in `crates/plane/worker/src/queue.rs`, excluding its handling of short tasks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,5 +1,5 @@
-//! How a session begins, as `crates/plane/control/src/resume.rs` has it: what the worker holds is compared with what the state says
-//! of it, and the differences are settled one step after another.
+//! Models session resumption in `crates/plane/control/src/resume.rs`: compares the worker's state with the leader's and
+//! reconciles differences step by step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

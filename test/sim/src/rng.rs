@@ -1,4 +1,4 @@
-//! The one source of randomness: SplitMix64, seeded once. Everything that a run draws comes from here, in one order.
+//! The only source of randomness: SplitMix64, seeded once and consumed in a deterministic order.
 
 /// A generator (Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014).
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! Many seeds one after the other: counts, the check that a seed replays, and the proof that planted faults are found.
+//! Runs seeds in sequence, collects counts, and checks that seeds replay identically and deliberate bugs are detected.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

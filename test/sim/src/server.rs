@@ -1,5 +1,5 @@
-//! A server: consensus over a disk, and the store on top of it. Follows `crates/engine/raft`: a fence is granted through the
-//! log, writes that wait become one entry, an answer means that it is durable on a majority and applied.
+//! Models a server's consensus, disk and store after `crates/engine/raft`. Fences are granted through the log, pending writes are
+//! batched into one entry, and a reply means the write is durable on a majority and applied.
 
 use std::collections::BTreeMap;
 

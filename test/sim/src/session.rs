@@ -1,5 +1,5 @@
-//! The server's half of a worker's session, as `crates/plane/control/src/session.rs` and `act.rs` have it: once it has begun
-//! (`resume.rs`), reports become proposals, and what was decided is told.
+//! Models the server side of a worker session (`crates/plane/control/src/session.rs` and `act.rs`). After resumption
+//! (`resume.rs`), reports become proposals and decisions are sent to the worker.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! What a seed makes: how large the cluster is, what clients do, and which kinds of fault happen at all (a swarm: each is on or
-//! off by itself, so that some runs have one kind alone and some have all).
+//! Derives cluster size, client behaviour and fault kinds from a seed. Each fault kind is enabled independently (swarm testing),
+//! so some runs have one kind and others have all.
 
 use crate::rng::Rng;
 

@@ -1,4 +1,4 @@
-//! What all parts of a run share: virtual time, the queue of events, the network, the trace, the truth and the counters.
+//! Shared simulation state: virtual time, event queue, network, trace, ground truth and counters.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

@@ -1,5 +1,5 @@
-//! A worker's supervisor: its process table and its journal. It outlives the daemon. What has ended is written down before it is
-//! told, and kept until it is to be forgotten.
+//! Models a worker's supervisor, whose process table and journal outlive the daemon. Exits are journalled before they are
+//! reported, and kept until released.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What happened, in order: numbers rather than text, so that noting costs nothing and only a failure is printed.
+//! The ordered event trace. Events are stored as numbers to keep recording cheap, and printed only on failure.
 
 use std::collections::VecDeque;
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! What clients submit: a job follows from the number of its request alone, so that a repeated request is the same.
+//! Generates each job from its request number alone, so that retried requests are identical.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! A worker's daemon, as `crates/plane/worker/src/session` has it: its queue, what it reports until that is acknowledged, and its
-//! side of a session. What it runs is its supervisor's.
+//! Models the worker daemon in `crates/plane/worker/src/session`: its queue, unacknowledged reports and session. The supervisor
+//! owns the running processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

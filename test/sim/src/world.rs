@@ -1,4 +1,4 @@
-//! The loop: one event after the other, in virtual time, until all is over or something does not hold.
+//! The event loop. Runs in virtual time until the simulation finishes or an invariant fails.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A server that keeps a day's work takes after thirty days what it took after one. Alone in its program, whose memory is measured.
+//! Tests that a server with one-day retention uses as much memory after thirty days as after one. Runs in its own binary because
+//! it measures process memory.
 
 use crate::common;
 

@@ -1,5 +1,5 @@
-//! Two teams through a year of work, removal and return, on the real state with a moved clock. What each is to have is reckoned apart from
-//! the state; and nothing of one namespace, or of an earlier one of its name, is ever answered to who sees another.
+//! Simulates two teams over a year of work, removal and re-creation, using the real state, a virtual clock and an independent
+//! model. Data must never leak between namespaces, including from an earlier namespace with the same name.
 
 use crate::common;
 

@@ -1,4 +1,4 @@
-//! The Debian package: an `ar` archive of two `tar` archives, written here so that making one takes no Debian.
+//! Writes the Debian package (an `ar` archive of two `tar` archives) directly, so no Debian tools are needed.
 
 use anyhow::{Result, bail};
 

@@ -1,4 +1,4 @@
-//! The licences of all libraries that are linked into the programs, which whoever passes the programs on has to pass on too.
+//! Collects the licences of all linked libraries, which must be distributed with the binaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! The programs, linked once more: against an old C library, which every newer one stands in for. No dependency is compiled again.
+//! Relinks the binaries against an old glibc so that they run on any newer one. Dependencies are not recompiled.
 
 use std::fs;
 use std::path::{Path, PathBuf};

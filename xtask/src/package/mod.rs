@@ -1,6 +1,4 @@
-//! `cargo xtask package`: one Debian package and one archive with the same files, for every Linux with glibc 2.31 or later.
-//!
-//! `link` makes the programs, `tree` says what lies where, `deb` and `licences` do what their names say.
+//! `cargo xtask package`: builds a Debian package and an archive with the same files, for Linux with glibc 2.31 or later.
 
 mod deb;
 mod licences;

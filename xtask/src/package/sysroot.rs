@@ -1,6 +1,6 @@
-//! The oldest C library that the packages are for, to link against: packages of a Debian or Ubuntu of that age, fetched once by apt.
+//! Builds a sysroot with the oldest supported glibc from Debian or Ubuntu packages, downloaded once with apt.
 //!
-//! Nothing of it is installed, and apt's own lists and settings stay as they are.
+//! Installs nothing and leaves the host's apt lists and settings unchanged.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,4 @@
-//! What the packages put where. Pages and completions are made by the programs themselves.
+//! The file layout of the packages. The binaries generate their own man pages and shell completions.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `cargo xtask plots`: runs the benches that have a curve, keeps what they printed in `docs/reference/performance/`, and draws it.
+//! `cargo xtask plots`: runs the benchmarks that produce curves, saves their output in `docs/reference/performance/` and plots
+//! it.
 
 mod chart;
 

@@ -1,4 +1,4 @@
-//! What every crate has in common: lints, versions from one place, and a first line that says what it is for.
+//! Checks that every crate uses the shared lints and versions and starts with a line stating its purpose.
 
 use anyhow::Result;
 use serde_json::Value;

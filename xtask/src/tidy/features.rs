@@ -1,4 +1,4 @@
-//! The programs and the tests ask for the same features of every crate; else the package and `cargo run` compile half of Prism again.
+//! Checks that binaries and tests enable the same crate features. Otherwise packaging and `cargo run` recompile half of Prism.
 
 use std::collections::BTreeSet;
 

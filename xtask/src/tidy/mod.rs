@@ -1,4 +1,4 @@
-//! Checks of the tree that no compiler makes. Each returns its problems as sentences with the file and line.
+//! Repository checks that the compiler does not cover. Each reports problems with the file and line.
 
 mod crates;
 mod docs;

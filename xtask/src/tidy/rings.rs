@@ -1,4 +1,4 @@
-//! The rings: a crate uses lower rings freely, its own ring only where it is listed, and never a higher one.
+//! Checks dependency layers (rings): a crate may use any lower ring, its own ring only where listed, and never a higher one.
 
 use anyhow::Result;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! What the source may not hold: endless files, impurity in the core, unfinished work, names of machines.
+//! Checks sources for overlong files, side effects in the core, unfinished work and machine-specific names.
 
 use anyhow::Result;
 

@@ -1,4 +1,4 @@
-//! A `prismd` whose every start may fail, and whose parts are killed one by one.
+//! Manages a `prismd` that may fail to start and whose processes can be killed individually.
 
 use std::ffi::OsString;
 use std::fs;

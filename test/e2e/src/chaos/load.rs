@@ -1,4 +1,4 @@
-//! Work that goes on while something is killed, in a thread of its own: jobs, files, programs; all of it told to an oracle.
+//! Background load for crash tests. A thread creates jobs, files and programs and records them in the oracle.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

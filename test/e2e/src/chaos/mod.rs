@@ -1,5 +1,4 @@
-//! What the tests of crashes and faults share: random moments, a daemon that is killed part by part, load, and faults of disk and
-//! clock; and what the programs share that run them for long.
+//! Shared support for crash, fault and soak tests: random timing, a killable daemon, load, and disk and clock faults.
 
 mod daemon;
 mod load;

@@ -1,4 +1,4 @@
-//! Random choices that can be made again: from a seed that is told when a test fails.
+//! Reproducible random choices. The seed is printed when a test fails.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

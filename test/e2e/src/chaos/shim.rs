@@ -1,5 +1,5 @@
-//! Faults of disk and clock: a preloaded library (`test/shim/faults.c`) that is told what to do while a program runs, and a small
-//! disk of its own.
+//! Injects disk and clock faults using a preloaded library (`test/shim/faults.c`), controlled at run time, and a small dedicated
+//! disk.
 
 use std::cell::Cell;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! The command line of the long programs: how long, and from which seed.
+//! Command-line options of the soak tests: duration and seed.
 
 use anyhow::{Context, Result, bail, ensure};
 

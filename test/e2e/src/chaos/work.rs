@@ -1,4 +1,4 @@
-//! Work of other kinds than quick jobs, each with its check: sweeps, a killed `prismctl run`, jobs that are cancelled and paused.
+//! Additional workloads and their checks: sweeps, a killed `prismctl run`, and cancelled or paused jobs.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! GPUs and other devices, on stand-in files that read as zeros.
+//! Tests access to GPUs and other devices, using mock device files that read as zeros.
 
 use super::on_machine;
 

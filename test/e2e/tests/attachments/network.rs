@@ -1,4 +1,4 @@
-//! What a sandbox reaches, beside a web server, a name server that lies and a stand-in for a metadata service.
+//! Tests sandbox network access against a web server, a malicious DNS server and a mock metadata service.
 
 fn in_world(lines: &str) {
     super::on_machine(include_str!("world.sh"), lines);

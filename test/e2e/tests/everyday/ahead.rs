@@ -1,4 +1,4 @@
-//! Tasks that were sent ahead to a node come back, wherever they wait there.
+//! Tests that tasks dispatched to a node in advance can be recalled wherever they are queued.
 
 use prism_e2e::{Server, until};
 use serde_json::Value;

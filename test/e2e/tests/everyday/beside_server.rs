@@ -1,4 +1,4 @@
-//! Runs without a server, while one is known.
+//! Tests local runs while a server is configured.
 
 use prism_e2e::Server;
 

@@ -1,4 +1,4 @@
-//! Standard input and files that lie beside a script: they reach the task, or it is said how.
+//! Tests that standard input and files next to a script reach the task, or that a hint explains how to pass them.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! More time or memory for the tasks that lacked it; the others do not run again.
+//! Tests raising time or memory limits for tasks that exceeded them, without rerunning the others.
 
 use prism_e2e::{Place, Server};
 

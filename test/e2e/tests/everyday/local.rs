@@ -1,4 +1,4 @@
-//! Runs without a server: they are looked at like those of a server, while they go on and for long afterwards.
+//! Tests that local runs can be inspected like server jobs, both while active and long after finishing.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

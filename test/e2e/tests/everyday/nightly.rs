@@ -1,4 +1,4 @@
-//! The same run night after night without a server: each is one of its own.
+//! Tests that nightly repeats of a local command are separate runs.
 
 use prism_e2e::Place;
 

@@ -1,4 +1,4 @@
-//! What the tasks of a job printed, as one text or as files.
+//! Tests retrieving a job's task output as combined text or as files.
 
 use prism_e2e::{Place, Server};
 

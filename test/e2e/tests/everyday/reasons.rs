@@ -1,4 +1,4 @@
-//! Why a task has no result, wherever people look.
+//! Tests that each view explains why a task has no result.
 
 use prism_e2e::{Place, Server};
 

@@ -1,4 +1,4 @@
-//! Several jobs at once: of one name, in one command, or the same one once more.
+//! Tests multiple jobs: shared names, several jobs in one command, and resubmission.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Runs of `prismctl run` that have to do with each other: groups, one name at a time, and several in one command.
+//! Tests related `prismctl run` invocations: groups, mutual exclusion by name, and several runs in one command.
 
 use std::io::Read;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! What the command line says of a job, and scripts that are handed over as they are.
+//! Tests describing jobs on the command line and submitting unmodified scripts.
 
 use prism_e2e::{Place, Server};
 

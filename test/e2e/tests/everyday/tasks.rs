@@ -1,4 +1,4 @@
-//! What a task leaves running, single tasks of a job, and which of them a reason is about.
+//! Tests leftover task processes, operations on individual tasks, and attributing reasons to tasks.
 
 use prism_e2e::{Place, Server};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Items, scripts and folders as people write them who come from a shell: they mean the same, or it is said that they do not.
+//! Tests that items, scripts and directories mean the same as in a shell, or that the difference is reported.
 
 use prism_e2e::{Place, Server};
 

@@ -1,4 +1,4 @@
-//! One case: a point, an action, a workload that passes it, and what must hold afterwards.
+//! One test case: a failpoint, an action, a workload that triggers it, and the postconditions.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A store whose log is almost full: made once, and then copied for each case.
+//! A store with an almost full log, built once and copied for each case.
 
 use std::fs;
 use std::path::Path;

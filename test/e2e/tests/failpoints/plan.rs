@@ -1,4 +1,4 @@
-//! Which workload passes which failpoint.
+//! Maps each failpoint to a workload that triggers it.
 
 use prism_faults::{Point, Process};
 

@@ -1,4 +1,4 @@
-//! A small workload that does some of everything, and goes on after a refusal.
+//! A small workload that exercises each kind of operation and continues after rejected requests.
 
 use anyhow::Result;
 use prism_e2e::{Api, Oracle};

@@ -1,4 +1,4 @@
-//! What is sent is what is stored, or it is refused with a status that says why.
+//! Tests that request bodies are stored unchanged or rejected with an appropriate status.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! A page of another origin, in Chromium.
+//! Tests cross-origin requests in Chromium.
 
 use super::bash;
 

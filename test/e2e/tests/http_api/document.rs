@@ -1,4 +1,4 @@
-//! `/openapi.json` is held to the server by generated clients and by a fuzzer.
+//! Checks `/openapi.json` against the server using generated clients and a fuzzer.
 
 use super::{bash, without_network};
 

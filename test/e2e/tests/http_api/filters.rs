@@ -1,4 +1,4 @@
-//! Lists: what clients send, what cannot match, and pages while things change.
+//! Tests list filters, including those that cannot match, and pagination during concurrent changes.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! What is followed is true to its end, also behind nginx.
+//! Tests that streamed responses are correct and complete, including behind nginx.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! Events of a name that several things have.
+//! Tests event queries when several resources share a name.
 
 /// `about QUERY` prints whom its events are about.
 fn bash(lines: &str) {

@@ -1,4 +1,4 @@
-//! Webhooks, verified by the library of Standard Webhooks.
+//! Verifies webhooks with the Standard Webhooks library.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! What a program on the HTTP API sees while servers fail.
+//! Tests HTTP API behaviour during server failures.
 
 use super::{run, with_clock};
 

@@ -1,4 +1,4 @@
-//! Sleep, and clocks that are set right.
+//! Tests system suspend and clock corrections.
 
 use super::with_clock;
 

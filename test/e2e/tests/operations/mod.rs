@@ -1,4 +1,4 @@
-//! Promise: what people do with their servers over a year ends well, or is refused with the command that helps.
+//! Tests that routine cluster operations either succeed or are rejected with a suggested command.
 
 mod clients;
 mod clocks;

@@ -1,4 +1,4 @@
-//! A restart, a hangup or a new root is nobody's business but the server's.
+//! Tests that server restarts, hangups and root CA changes are transparent to users.
 
 use super::{on_both_stores, run};
 

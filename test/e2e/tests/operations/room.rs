@@ -1,4 +1,4 @@
-//! Disks and open files run out, and data lies where no sandbox can.
+//! Tests running out of disk space and file descriptors, and data directories that cannot host sandboxes.
 
 use super::{as_root, run};
 

@@ -1,4 +1,4 @@
-//! Tokens and what is stored reach nobody whom they are not for.
+//! Tests that tokens and stored data are never disclosed to unauthorised parties.
 
 use super::{as_root, in_own_network, run};
 

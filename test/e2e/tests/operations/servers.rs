@@ -1,4 +1,4 @@
-//! Servers come, go and move.
+//! Tests adding, removing and moving servers.
 
 use super::{in_own_network, on_both_stores, run};
 

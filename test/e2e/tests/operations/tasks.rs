@@ -1,4 +1,4 @@
-//! Tasks among several workers: called back, cancelled, or on one that lacks something.
+//! Tests tasks across several workers: recall, cancellation and missing prerequisites.
 
 use super::run;
 

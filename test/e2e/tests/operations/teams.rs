@@ -1,4 +1,4 @@
-//! Several teams on one server: who may what, whose a thing is, and how long it is kept.
+//! Tests permissions, ownership and retention for several teams on one server.
 
 use super::{on_both_stores, run};
 

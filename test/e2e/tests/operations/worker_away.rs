@@ -1,4 +1,4 @@
-//! What a program on the HTTP API is told while the worker that it needs is away.
+//! Tests HTTP API responses while the required worker is unavailable.
 
 use super::clients::asking;
 

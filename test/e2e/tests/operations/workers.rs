@@ -1,4 +1,4 @@
-//! Workers that are removed, replaced, forgotten or labelled anew.
+//! Tests removing, replacing, forgetting and relabelling workers.
 
 use super::run;
 

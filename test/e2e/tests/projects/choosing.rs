@@ -1,4 +1,4 @@
-//! The example, seeds and the report.
+//! Tests the example project, seeds and the report.
 
 use super::bash;
 

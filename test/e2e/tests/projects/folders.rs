@@ -1,4 +1,4 @@
-//! Environments and projects, here and on other nodes.
+//! Tests environments and project directories on local and remote nodes.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! The files that tasks leave.
+//! Tests task output files.
 
 use super::bash;
 

@@ -1,4 +1,4 @@
-//! Volumes by name.
+//! Tests named volumes.
 
 use super::bash;
 

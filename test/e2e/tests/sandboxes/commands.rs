@@ -1,4 +1,4 @@
-//! Commands behave as on a terminal of one's own.
+//! Tests that sandbox commands behave as they do in a local terminal.
 
 use super::with_box;
 

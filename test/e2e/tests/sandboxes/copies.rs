@@ -1,4 +1,4 @@
-//! Files arrive whole, or that is said.
+//! Tests that file copies either complete or report an error.
 
 use super::with_box;
 

@@ -1,4 +1,4 @@
-//! What was made is kept until its owner removes it.
+//! Tests that sandbox data persists until its owner removes it.
 
 use super::with_box;
 

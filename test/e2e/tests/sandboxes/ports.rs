@@ -1,4 +1,4 @@
-//! Servers inside are reached from here, and the other way round.
+//! Tests port forwarding into and out of sandboxes.
 
 use super::with_box;
 

@@ -1,4 +1,4 @@
-//! Nothing is computed twice, and what was computed is gone on from.
+//! Tests that repeated sweeps reuse and build on earlier results.
 
 use prism_e2e::{Place, Server, until};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The best is the best, however beams print and end, and all of the answer arrives.
+//! Tests that a sweep selects the best beam and returns complete results, however beams print and exit.
 
 use prism_e2e::{Place, Server};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Parsers of bytes that Prism wrote itself: messages between planes, committed records.
+//! Fuzz targets for Prism's own encodings: messages between planes and committed records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the two ends of a session say to find out what they see differently.
+//! Fuzz targets for the messages that reconcile state when a session resumes.
 
 use prism_link::Holding;
 use prism_link::resume::{

@@ -1,4 +1,4 @@
-//! Parsers of texts: specs, bodies, quantities, metric lines, queries, tokens, contexts.
+//! Fuzz targets for text: specs, bodies, quantities, metric lines, queries, tokens and contexts.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

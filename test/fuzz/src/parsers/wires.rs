@@ -1,4 +1,4 @@
-//! What comes to a server from other machines: sessions, calls, questions of members, messages of consensus, gossip, certificates.
+//! Fuzz targets for input from other nodes: sessions, calls, member requests, consensus messages, gossip and certificates.
 
 use std::future::Future;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The API's port, in the clear on loopback and with TLS.
+//! Fuzzes the API port, in plaintext on loopback and over TLS.
 
 use prism_fuzz::{Dice, mutated};
 use prism_identity::connect_unjudged;

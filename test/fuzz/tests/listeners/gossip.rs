@@ -1,4 +1,4 @@
-//! Gossip's port: datagrams of those who have no key, or another.
+//! Fuzzes the gossip port with datagrams that use no key or the wrong key.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The members' port: strangers, members of another cluster, workers of this one, and a server of it that talks nonsense.
+//! Fuzzes the member port as an unauthenticated peer, a member of another cluster, a worker and a misbehaving server.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

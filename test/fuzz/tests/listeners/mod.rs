@@ -1,5 +1,5 @@
-//! Every listener of a running server, with what comes to it changed, cut short, slow and huge, by strangers, by members of another cluster
-//! and by members: nothing gets in, nothing crashes, memory stays bounded, and each refusal is counted and says why in the log.
+//! Sends mutated, truncated, slow and oversized input to every server listener, from members and non-members. The server must
+//! reject it, stay up, use bounded memory, and count and log each rejection with its reason.
 
 mod api;
 mod gossip;

@@ -1,4 +1,4 @@
-//! Streams to listeners: what is sent, and what comes back within bounds.
+//! Sends data to listeners and reads bounded responses.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,4 @@
-//! A server with all of its listeners, one whose API speaks TLS, and what is seen of them from outside.
+//! Starts and observes the servers under test: one with all listeners and one with a TLS API.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What an honest worker answers to a comparison adds up to what it summed up before, whatever happened to it meanwhile.
+//! Invariant: a correct worker's reconciliation replies match its earlier summary, whatever happened to it in between.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! A deposed leader's writes never land: after a fence is granted, no write under an older one counts.
+//! Invariant: once a fence is granted, no write under an older fence takes effect.
 
 use prism_types::Fence;
 

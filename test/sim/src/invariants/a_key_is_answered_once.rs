@@ -1,4 +1,4 @@
-//! Requests with one idempotency key get one answer and happen once.
+//! Invariant: requests with the same idempotency key get the same response and take effect once.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A task that is to be tried again waits no longer than its job's longest wait, whichever clock the next leader has.
+//! Invariant: a retry waits no longer than the job's maximum backoff, regardless of the next leader's clock.
 
 use prism_state::State;
 use prism_types::TimeMs;

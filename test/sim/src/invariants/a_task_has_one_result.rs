@@ -1,4 +1,4 @@
-//! A task that is over has exactly one result that counts, and it is what a worker really produced in that attempt.
+//! Invariant: a finished task has exactly one accepted result, which a worker produced in that attempt.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A worker tells one outcome of an attempt, however often it tells it and whatever crashes between.
+//! Invariant: a worker always reports the same outcome for an attempt, across resends and crashes.
 
 use std::collections::BTreeMap;
 

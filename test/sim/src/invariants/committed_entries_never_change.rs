@@ -1,4 +1,4 @@
-//! What one server has applied at an index, every server applies there: committed entries are the same for ever and everywhere.
+//! Invariant: all servers apply the same entry at each index, and committed entries never change.
 
 use std::collections::BTreeMap;
 

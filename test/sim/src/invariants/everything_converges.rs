@@ -1,5 +1,4 @@
-//! When everything is healed, everything ends: jobs are over, clients are answered, nothing runs that should not, nothing is
-//! left in the workers' tables.
+//! Invariant: after all faults heal, jobs finish, clients get responses, no unwanted task runs and the workers' tables are empty.
 
 use super::Held;
 

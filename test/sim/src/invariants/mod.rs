@@ -1,5 +1,4 @@
-//! What must hold, one file each, named as sentences. Each keeps its own account of what really happened, apart from what
-//! Prism keeps, and says in a sentence what does not hold.
+//! The invariants, one per file. Each tracks events independently of Prism's state and describes any violation.
 
 pub mod a_comparison_adds_up;
 pub mod a_deposed_leader_writes_nothing;

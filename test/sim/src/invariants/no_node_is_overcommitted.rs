@@ -1,4 +1,4 @@
-//! What runs on a node never exceeds its capacity. What was told to stop does not count: it is on its way out.
+//! Invariant: running tasks never exceed a node's capacity. Tasks that are being stopped are excluded.
 
 use prism_types::{Resources, TaskRef};
 

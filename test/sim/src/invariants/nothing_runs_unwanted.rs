@@ -1,5 +1,4 @@
-//! No ghosts: some time after everything was healed a worker runs only what the leader wants it to run, and what it does not want
-//! is gone within 20 s.
+//! Invariant: some time after all faults heal, a worker runs only tasks that the leader wants. Unwanted tasks stop within 20 s.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A read shows all that was acknowledged or read before it began; a watch shows every commit once, in order, none left out.
+//! Invariant: a read reflects everything acknowledged or read before it began. A watch delivers every commit exactly once, in
+//! order.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! The state on all servers is equal at equal applied index: the outcome of every entry, and all that the store holds.
+//! Invariant: servers at the same applied index have identical entry outcomes and store contents.
 
 use std::collections::BTreeMap;
 

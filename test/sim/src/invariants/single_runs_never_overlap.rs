@@ -1,4 +1,4 @@
-//! Of a task that may run once only, no two runs live at the same time, and each later one has the greater number.
+//! Invariant: runs of a single-instance task never overlap, and their numbers increase.
 
 use std::collections::BTreeMap;
 

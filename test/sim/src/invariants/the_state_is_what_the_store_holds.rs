@@ -1,4 +1,4 @@
-//! The leader's state holds its own invariants, and is what loading it from the store would give.
+//! Invariant: the leader's state is internally consistent and equals the state loaded from the store.
 
 use prism_state::State;
 use prism_store::{KeyRange, Revision, Table};

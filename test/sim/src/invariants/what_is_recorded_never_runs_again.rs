@@ -1,4 +1,4 @@
-//! A task whose result is recorded, and of which its worker was told so, is neither started again nor given a new attempt.
+//! Invariant: once a task's result is recorded and acknowledged to its worker, the task is never restarted or retried.
 
 use std::collections::BTreeMap;
 

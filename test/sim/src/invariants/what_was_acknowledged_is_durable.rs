@@ -1,5 +1,4 @@
-//! What was acknowledged is durable: every job that a client was told of is there, whatever fails later, and one that a client
-//! was told is cancelled runs no further.
+//! Invariant: acknowledged jobs survive any later failure, and a job whose cancellation was acknowledged runs no further.
 
 use std::collections::{BTreeMap, BTreeSet};
 

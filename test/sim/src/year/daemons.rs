@@ -1,4 +1,4 @@
-//! What servers do by themselves in a few seconds: find each other, elect one, and make the configuration what the state says.
+//! Models the servers' automatic behaviour: discovery, leader election and reconciling the configuration with the state.
 
 use prism_state::quorum::{self, Replica, Step};
 use prism_state::{Command, ServerRecord};

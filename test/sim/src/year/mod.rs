@@ -1,6 +1,6 @@
-//! A year of a cluster, from one seed: what operators do, beside machines that are off, full or wrong about the time. The state, the scheduler
-//! and the rules of [`prism_state::quorum`] are the real ones. Consensus is one log that takes an entry when its leader reaches a majority;
-//! how that holds up is the matter of the other simulation, whose runs last a minute.
+//! Simulates a year of operator actions, outages, full disks and clock errors from one seed. The state, scheduler and
+//! [`prism_state::quorum`] rules are real. Consensus is reduced to one log that accepts entries while the leader reaches a
+//! majority; the main simulation tests consensus itself in minute-long runs.
 
 mod daemons;
 mod operator;

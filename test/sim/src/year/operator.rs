@@ -1,4 +1,4 @@
-//! What people do, and what happens to their machines. They heed refusals, and otherwise take no care of the order.
+//! Simulates operator actions and machine failures. Operators respect rejections but otherwise act in any order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

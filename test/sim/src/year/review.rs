@@ -1,4 +1,5 @@
-//! Now and then somebody looks: switches machines on, sets their clocks, and makes room on most disks. Then the cluster has to serve.
+//! Periodic maintenance: powers nodes on, corrects their clocks and frees space on most disks. The cluster must then be
+//! available.
 
 use prism_state::{MemberRole, State};
 use prism_types::{Millis, NodeState};

@@ -1,4 +1,4 @@
-//! Machines come to the leader, are given work and finish some of it; those that do not come are given up.
+//! Nodes connect to the leader, receive tasks and finish some of them. Nodes that do not connect are treated as lost.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What happened, and whether it was enough and well.
+//! Counters for a torture run, and its coverage and pass criteria.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One epoch: load, a fault in the middle of it, recovery, and a look at everything that was acknowledged.
+//! One epoch: apply load, inject a fault, recover and verify all acknowledged work.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

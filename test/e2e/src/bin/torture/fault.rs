@@ -1,4 +1,4 @@
-//! What can go wrong in an epoch.
+//! The faults that an epoch can inject.
 
 use rustix::io::Errno;
 

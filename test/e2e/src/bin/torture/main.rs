@@ -1,5 +1,5 @@
-//! The long mode: a random mix of load, kills, faults of disk and clock against one node, checked against what was acknowledged.
-//! Run by `cargo xtask torture`; prints a line a minute and one JSON object at the end.
+//! Soak test: subjects one node to random load, kills, and disk and clock faults, and verifies acknowledged work. Run by `cargo
+//! xtask torture`; prints a line per minute and a final JSON object.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! A job and a sweep through the client that openapi-generator makes for `rust`.
+//! Runs a job and a sweep through the `rust` client from openapi-generator.
 
 use openapi::apis::{configuration::Configuration, jobs_api, sweeps_api};
 use openapi::models::{Command, JobSubmission, SweepSubmission};

@@ -47,7 +47,7 @@ fn parse(
     range: RangeInclusive<Millis>,
 ) -> Result<Option<Millis>, String> {
     let Some(text) = text else { return Ok(None) };
-    match text.parse() {
+    match prism_types::parse_duration(&text) {
         Ok(time) if range.contains(&time) => Ok(Some(time)),
         _ => Err(format!(
             "{flag}: expected a time from {} to {}, found {text:?}",

@@ -50,17 +50,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
         let packaged = machines::package(&session)?;
         report.add("package", started.elapsed(), packaged);
     }
-    let report = run_phases(&session, report);
-    if options.times {
-        for (took, label) in session
-            .times()
-            .iter()
-            .filter(|(took, _)| took.as_secs() > 0)
-        {
-            println!("{:>8.1} s  {label}", took.as_secs_f64());
-        }
-    }
-    Ok(report.finish())
+    Ok(run_phases(&session, report).finish())
 }
 
 fn run_phases(session: &Session<'_>, report: Report) -> Report {

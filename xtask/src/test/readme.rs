@@ -64,7 +64,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             }
             let started = std::time::Instant::now();
             let ended = script(session, &blocks.join("\n"), session.account(*who))?;
-            session.record_time(started.elapsed(), document.clone());
+            session.record_time(started.elapsed(), document);
             match ended {
                 None => counts.passed += 1,
                 Some(output) => {

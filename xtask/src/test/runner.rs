@@ -52,7 +52,7 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: As) -> Result<Outcome> {
             ended.output
         ),
     };
-    session.record_time(ended.took, label);
+    session.record_time(ended.took, &label);
     Ok(Outcome::Ran {
         counts: Counts::of(&ended.output),
         ok: ended.ok,

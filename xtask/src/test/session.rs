@@ -6,7 +6,6 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -52,7 +51,6 @@ pub struct Session<'a> {
     built: Option<Built>,
     scratch: PathBuf,
     directories: AtomicUsize,
-    times: Mutex<Vec<(Duration, String)>>,
 }
 
 impl<'a> Session<'a> {
@@ -70,7 +68,6 @@ impl<'a> Session<'a> {
             built: None,
             scratch,
             directories: AtomicUsize::new(0),
-            times: Mutex::default(),
         })
     }
 
@@ -136,23 +133,11 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Records a duration for `--times`.
-    pub fn record_time(&self, took: Duration, label: String) {
-        self.times
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push((took, label));
-    }
-
-    /// The recorded durations, longest first.
-    pub fn times(&self) -> Vec<(Duration, String)> {
-        let mut times = self
-            .times
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        times.sort_by(|a, b| b.cmp(a));
-        times
+    /// Prints the duration of a slow test if `--times` is set.
+    pub fn record_time(&self, took: Duration, label: &str) {
+        if self.options.times && took.as_secs() > 0 {
+            println!("{:>8.1} s  {label}", took.as_secs_f64());
+        }
     }
 
     /// Creates an empty scratch directory.

@@ -2,7 +2,6 @@
 //! supervisors. Control runs outside the sandbox must succeed. These tests fail without Python.
 
 use crate::probes;
-#[expect(dead_code, reason = "shared with other tests, which use the rest")]
 use crate::support;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,6 @@
 //! Tests that resource exhaustion leaves other runs and the node working, and that the report names
 //! the limit.
 
-#[expect(dead_code, reason = "shared with other tests, which use the rest")]
 use crate::support;
 
 use std::time::{Duration, Instant};

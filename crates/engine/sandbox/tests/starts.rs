@@ -1,6 +1,5 @@
 //! Tests that all ways of spawning a process behave the same, as root and as a non-root user.
 
-#[expect(dead_code, reason = "shared with other tests, which use the rest")]
 use crate::support;
 
 use std::time::{Duration, Instant};

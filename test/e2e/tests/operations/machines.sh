@@ -16,6 +16,8 @@ halt() { for m; do kill "${pid[$m]}"; wait "${pid[$m]}"; done; }
 crash() { kill -9 "${pid[$1]}" || true; wait "${pid[$1]}" || true; }
 door() { sed -n 's/^  members  come to \([^;]*\);.*/\1/p' "$1.out"; }
 healthy() { soon says "^$2 .*HEALTHY" on "$1" node ls; }
+# For tests that wait for a node to go offline; call it before starting any. `slow_members` keeps the defaults.
+short_timeouts() { export PRISM_NODE_LEASE=8s PRISM_ELECTION_TIMEOUT=400ms; }
 offline() { soon says "^$2 .*OFFLINE" on "$1" node ls; }
 submit() { on "$1" job submit --cpu 50m --memory 32Mi "${@:2}"; }
 works() { soon submit "$1" --wait -- true; }

@@ -26,7 +26,7 @@ start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out
 #[test]
 fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name() {
     asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
+        r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
 take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST
 on s1 node cordon w1; says '"retryable":true' ask s1 sandboxes/box/start -X POST; halt w1
@@ -38,7 +38,7 @@ offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}
 #[test]
 fn an_earlier_attempt_on_a_node_that_is_away_is_not_passed_over() {
     asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
+        r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
 ends 1 submit s1 --name it --wait -- sh -c 'echo try$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ]'
 id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
 on s1 node cordon w1; on s1 node uncordon s1; on s1 job retry it; on s1 job wait it
@@ -65,7 +65,7 @@ kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' as
 #[test]
 fn volumes_wait_for_a_worker_that_is_away_and_go_to_no_cordoned_server() {
     asking(
-        r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role operator)
+        r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role operator)
 resize() { ask s1 volumes/cache -X PUT -d "{\"size\": \"$1\"}"; }; says '"node":"w1"' resize 1Mi
 post() { ask s1 jobs -d '{"job": "it", "command": "true", "volumes": [{"name": "scratch", "size": "1Mi", "at": "d"}]}'; }
 for_now() { for request in 'resize 2Mi' post 'ask s1 volumes/cache -X DELETE'; do says '"retryable":true' $request; done; }

@@ -4,7 +4,7 @@ use super::run;
 
 #[test]
 fn a_worker_that_was_removed_while_it_was_away_ends_what_it_runs() {
-    run(r#"first; worker s1 w1; on s1 node cordon s1
+    run(r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1
 submit s1 -- sleep "600.$$"; soon pgrep -fx "sleep 600.$$"
 crash w1; offline s1 w1; on s1 node rm w1
 start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
@@ -12,11 +12,13 @@ start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
 
 #[test]
 fn the_name_of_a_worker_that_is_offline_goes_to_the_next() {
-    run(r#"first; worker s1 gpu --uses 5; on s1 node cordon s1
+    run(
+        r#"short_timeouts; first; worker s1 gpu --uses 5; on s1 node cordon s1
 anew=(--role=worker --name=gpu --join="$(door s1)" --token-file=gpu.token)
 fails 'when that node is OFFLINE' prismd --data-dir=next/data "${anew[@]}"
 crash gpu; offline s1 gpu; start next "${anew[@]}"; works s1
-start gpu; soon grep 'no longer in its cluster' gpu.log"#);
+start gpu; soon grep 'no longer in its cluster' gpu.log"#,
+    );
 }
 
 #[test]

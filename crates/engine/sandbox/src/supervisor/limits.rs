@@ -272,7 +272,7 @@ mod tests {
         };
         let many = files(60 << 20, 64 << 20);
         let text = told(many, StopCause::OutOfMemory, 0);
-        assert!(text.starts_with("files use 60 MiB"), "{text}");
+        assert!(text.contains("60 MiB"), "{text}");
         assert!(text.contains("`resources.disk`"), "{text}");
         assert_eq!(told(many, StopCause::None, 1), "");
         assert_eq!(

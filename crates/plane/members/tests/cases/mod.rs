@@ -2,8 +2,6 @@
 //! cases are included so that a listener that rejects everything fails.
 #![allow(clippy::too_many_lines, reason = "tables of cases")]
 
-use crate::kit;
-
 mod certificates;
 mod forge;
 mod tokens;

@@ -367,7 +367,7 @@ def refusal():
     assert "reports a problem with sandbox: create a user namespace" in run("prismctl job submit hello-job/job.yaml --queue --name other 2>&1")
     assert "running locally instead" in run("prismctl run -- true 2>&1")
     assert "COMPLETED" in run("prismctl job results command")
-    assert "local runs, such as command" in run("prismctl job ls")
+    assert "local runs (command" in run("prismctl job ls")
     run("prismctl run --name hello -- true")
     assert "newer local run of hello" in run("prismctl job get hello")
     assert "repeat the `prismctl run`" in run("prismctl job retry command", status=None)

@@ -53,7 +53,7 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let Some(joining) = &app.config.joining else {
         return Err(Refusal::new(
             Reason::Unsupported,
-            "nodes cannot join this server because it was started without --serf; restart prismd with --serf",
+            "nodes cannot join this server because it was started without --serf",
         ));
     };
     let length = parse_duration(body.expires_in.as_deref().unwrap_or(HOUR))

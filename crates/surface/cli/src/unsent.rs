@@ -144,7 +144,7 @@ impl Origin {
                 quoted(&go_to.to_string_lossy()),
                 quoted(&path)
             ),
-            false => format!("--file {}", quoted(&path)),
+            false => format!("add --file {}", quoted(&path)),
         };
         let way = match self.has_file {
             Some(true) => in_file,
@@ -161,7 +161,7 @@ impl Origin {
         let for_all = of_list.map_or(String::new(), |folder| {
             format!("; to cover every item, include all of {folder}")
         });
-        format!("{path} exists locally but was not uploaded: {way}{for_all}{to_write}")
+        format!("{path} exists locally but was not uploaded; {way}{for_all}{to_write}")
     }
 
     /// How a folder is shown to tasks itself.

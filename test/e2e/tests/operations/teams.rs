@@ -103,7 +103,7 @@ on s1 sandbox rm box unsaid"#,
 fn finished_work_goes_by_the_rule_on_workers_too_and_the_rule_is_remembered() {
     on_both_stores(&format!(
         "{WORDS}{}",
-        r#"first --keep=2s; halt s1; serve s1; says 'keeps +finished work for 2s' on s1 info
+        r#"first --keep=2s; halt s1; serve s1; says 'retention +2s' on s1 info
 fails 'with a unit' on s1 namespace create archive --keep 30
 on s1 namespace create archive --keep forever; submit s1 --namespace archive --name stays --wait -- echo kept
 on s1 sandbox create "${small[@]}" --name box; on s1 sandbox snapshot box --name base; on s1 sandbox rm box

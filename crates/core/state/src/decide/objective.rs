@@ -205,7 +205,12 @@ fn printed(result: &Value, metric: &str) -> String {
     let near = prism_spec::nearest_metric(metric, result);
     let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
     let named: Vec<&str> = names().take(NAMED_MAX).collect();
-    format!("{PRINTED} {}, and no {metric}{near}", named.join(", "))
+    let named = if named.is_empty() {
+        "an empty object".to_owned()
+    } else {
+        named.join(", ")
+    };
+    format!("it did not print \"{metric}\" ({PRINTED} {named}){near}")
 }
 
 /// Says how the time of a sweep's beams can be what they have, and not a limit that fails them.

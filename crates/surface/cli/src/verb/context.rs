@@ -104,7 +104,7 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &Out) -> Done {
                     .ok_or_else(|| ContextError::new(format!("there is no context {name}")))
             };
             context::change(&context::path().map_err(usage)?, remove).map_err(usage)?;
-            out.note(&format!("context {name} is removed"));
+            out.note(&format!("removed context {name}"));
         }
         ContextCommand::Add {
             name,

@@ -87,7 +87,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
                         .patient(crate::project::upload::PATIENCE),
                 )
                 .await?;
-            out.note(&format!("image {name} is removed"));
+            out.note(&format!("removed image {name}"));
         }
         ImageCommand::Ls(watch) => {
             let rows = |items: &[Value]| Ok(table(&typed_all(items)?));

@@ -53,6 +53,15 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         }
     }
     let tasks = &info.tasks;
+    let mut task_counts = format!(
+        "{} running, {} waiting",
+        human::count(tasks.running),
+        human::count(tasks.queued + tasks.assigned + tasks.retrying)
+    );
+    if info.jobs_active > 0 {
+        let (done, total) = (human::count(tasks.done()), human::count(tasks.total));
+        task_counts.push_str(&format!(", {done} done of {total}"));
+    }
     let rows = [
         (
             "server",
@@ -79,16 +88,7 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
                 human::count(info.jobs_total.into())
             ),
         ),
-        (
-            "tasks",
-            format!(
-                "{} running, {} waiting, {} done of {}",
-                human::count(tasks.running),
-                human::count(tasks.queued + tasks.assigned + tasks.retrying),
-                human::count(tasks.done()),
-                human::count(tasks.total)
-            ),
-        ),
+        ("tasks", task_counts),
         ("sandboxes", info.sandboxes.to_string()),
         ("cpu", of(info, |r| r.cpu.to_string())),
         ("memory", of(info, |r| human::size(r.memory.0))),
@@ -116,11 +116,15 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
 /// What is kept, and what a careful administrator would change.
 fn care(t: &mut Table, info: &ClusterInfo) {
     if let Some(rule) = &info.retention {
-        let mut said = format!("finished work {}", super::namespace::retention(rule));
-        if let Some(all) = rule.keep_size_in_all {
-            said.push_str(&format!("; all namespaces together {}", human::size(all.0)));
+        let mut said = rule.keep.as_deref().unwrap_or("forever").to_owned();
+        let limits = super::namespace::retention_limits(rule);
+        if !limits.is_empty() {
+            said.push_str(&format!("; {limits} per namespace"));
         }
-        t.row(["keeps", &said]);
+        if let Some(all) = rule.keep_size_in_all {
+            said.push_str(&format!("; {} in total", human::size(all.0)));
+        }
+        t.row(["retention", &said]);
     }
     for caution in info.cautions.iter().flatten() {
         t.row(["caution", caution]);

@@ -128,17 +128,23 @@ impl KeepArgs {
 }
 
 /// Such as `30d, at most 200,000 jobs and 4.0 GiB`.
-pub fn retention(rule: &RetentionView) -> String {
+fn retention(rule: &RetentionView) -> String {
+    let most = retention_limits(rule);
+    let age = rule.keep.as_deref().unwrap_or("ever");
+    match most.is_empty() {
+        true => format!("for {age}"),
+        false => format!("for {age}, at most {most}"),
+    }
+}
+
+/// Formats the limits of one namespace, such as `200,000 jobs and 4.0 GiB`. Empty if there are none.
+pub fn retention_limits(rule: &RetentionView) -> String {
     let jobs = rule.keep_jobs.map(|jobs| human::plural(jobs.into(), "job"));
     let most: Vec<String> = jobs
         .into_iter()
         .chain(rule.keep_size.map(|s| human::size(s.0)))
         .collect();
-    let age = rule.keep.as_deref().unwrap_or("ever");
-    match most.is_empty() {
-        true => format!("for {age}"),
-        false => format!("for {age}, at most {}", most.join(" and ")),
-    }
+    most.join(" and ")
 }
 
 /// An amount, or none: no limit.
@@ -213,7 +219,7 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &Out) -> Done 
             let ask = Ask::new(Op::NamespaceRemove).at(name.as_str());
             server.ask(ask).await?;
             out.note(&format!(
-                "namespace {name} is removed, with its finished jobs and its snapshots"
+                "removed namespace {name}, with its finished jobs and its snapshots"
             ));
         }
     }

@@ -158,7 +158,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
         NodeCommand::Rm { node } => {
             note_kept_on(&node, server, out).await;
             server.ask(Ask::new(Op::NodeRemove).at(&*node)).await?;
-            out.note(&format!("node {node} is removed"));
+            out.note(&format!("removed node {node}"));
         }
     }
     Ok(Exit::Ok)
@@ -246,7 +246,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("cpu", Column::Right),
         ("memory", Column::Right),
         ("running", Column::Right),
-        ("heard", Column::Right),
+        ("last seen", Column::Right),
         ("id", Column::Extra),
         ("system", Column::Extra),
     ]);
@@ -385,7 +385,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
             "system",
             &format!("{}, kernel {}, {}", f.os, f.kernel, f.arch),
         ]);
-        t.row(["processors", &f.cpus.to_string()]);
+        t.row(["CPUs", &f.cpus.to_string()]);
         t.row(["version", &f.version]);
         for (i, line) in f.sandbox.iter().enumerate() {
             t.row([if i == 0 { "sandbox" } else { "" }, line]);

@@ -94,7 +94,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("gossip", Column::Whole),
         ("rtt", Column::Right),
         ("address", Column::Whole),
-        ("stays because", Column::Cut),
+        ("removal blocked by", Column::Cut),
         ("id", Column::Extra),
     ]);
     for p in typed_all::<PeerView>(items)? {

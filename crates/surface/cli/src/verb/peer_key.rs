@@ -82,7 +82,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
         }
         KeyCommand::Remove { key } => {
             server.ask(Ask::new(Op::KeyRemove).at(&*key)).await?;
-            out.note(&format!("gossip key {key} is removed from all servers"));
+            out.note(&format!("removed gossip key {key} from all servers"));
         }
     }
     Ok(Exit::Ok)

@@ -76,7 +76,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &Out) -> Done {
                         .patient(crate::project::upload::PATIENCE),
                 )
                 .await?;
-            out.note(&format!("volume {name} is removed"));
+            out.note(&format!("removed volume {name}"));
         }
     }
     Ok(Exit::Ok)

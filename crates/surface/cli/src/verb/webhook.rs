@@ -131,7 +131,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
         }
         WebhookCommand::Rm { name } => {
             server.ask(Ask::new(Op::WebhookRemove).at(&name)).await?;
-            out.note(&format!("webhook {name} is removed"));
+            out.note(&format!("removed webhook {name}"));
         }
     }
     Ok(Exit::Ok)

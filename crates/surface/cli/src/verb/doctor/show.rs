@@ -17,7 +17,9 @@ fn status(c: &Capability) -> &'static str {
 pub fn host_table(host: &[(&str, String)]) -> Table {
     let mut t = Table::fields();
     for (name, value) in host {
-        t.row([*name, value]);
+        // The JSON field keeps its name.
+        let label = if *name == "processors" { "CPUs" } else { *name };
+        t.row([label, value]);
     }
     t
 }

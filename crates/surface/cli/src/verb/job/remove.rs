@@ -44,7 +44,7 @@ pub async fn remove(args: &RemoveArgs, op: Op, server: &Server, out: &Out) -> Re
             out.doc(&answer, Table::fields)?;
         }
         out.note(&format!(
-            "{} ({}) is removed, with its results and output",
+            "removed {} ({}), with its results and output",
             job.name, job.id
         ));
         Ok(())
@@ -70,7 +70,7 @@ pub async fn remove_here(args: &RemoveArgs, out: &Out) -> Done {
             run::remove(&id)?;
         }
         out.note(&format!(
-            "{} ({}) is removed, with its results and output",
+            "removed {} ({}), with its results and output",
             job.name, job.id
         ));
         Ok(())

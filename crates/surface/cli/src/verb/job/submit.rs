@@ -198,9 +198,9 @@ async fn submitted(answer: &Value, wait: Option<&Origin>, server: &Server, out: 
     let id = answer["id"].as_str().unwrap_or_default().to_owned();
     warn(&id, server, out).await;
     if let Some(origin) = wait {
-        let submitted = format!("job {id} is submitted");
-        out.note(&submitted);
+        out.note(&format!("submitted job {id}"));
         // Whoever reads only the error must not submit it a second time.
+        let submitted = format!("job {id} is submitted");
         let done = wait::run(&id, origin, server, out).await;
         return done.map_err(|e| match wait::end_unknown(e.and(&submitted)) {
             e if e.exit() == Exit::Unreachable

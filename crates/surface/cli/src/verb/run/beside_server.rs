@@ -25,16 +25,20 @@ pub fn note_beside_server(noun: &str, out: &Out) {
     homes.retain(|home| noun == "job" || home.sweep().is_some());
     homes.sort_by_cached_key(used);
     let mut seen = std::collections::BTreeSet::new();
-    let names: Vec<String> = homes
+    let mut names: Vec<String> = homes
         .iter()
         .filter_map(Home::job)
         .map(|(_, name)| name)
         .filter(|name| seen.insert(name.clone()))
-        .take(NAMED)
+        .take(NAMED + 1)
         .collect();
+    if names.len() > NAMED {
+        names.truncate(NAMED);
+        names.push("...".to_owned());
+    }
     if !names.is_empty() {
         out.note(&format!(
-            "local runs, such as {}, are not shown; to see one, run: prismctl {noun} get NAME",
+            "local runs ({}) are not shown; to see one, run: prismctl {noun} get NAME",
             names.join(", ")
         ));
     }

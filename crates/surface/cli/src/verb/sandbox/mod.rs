@@ -222,7 +222,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| {
                 server.ask(Ask::new(Op::SandboxDelete).at(sandbox)).await?;
-                out.note(&format!("sandbox {sandbox} is removed"));
+                out.note(&format!("removed sandbox {sandbox}"));
                 Ok(())
             };
             several::each(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove).await?;

@@ -64,7 +64,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
             server
                 .ask(Ask::new(Op::SnapshotDelete).at(snapshot))
                 .await?;
-            out.note(&format!("snapshot {snapshot} is removed"));
+            out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
         };
         return several::each(

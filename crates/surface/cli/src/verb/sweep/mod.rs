@@ -244,7 +244,7 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
     let answer = job::send(server, &submission, None, args.queue).await?;
     let sweep: SweepView = typed(&answer)?;
     if !args.detach {
-        out.note(&format!("sweep {} is submitted", sweep.id));
+        out.note(&format!("submitted sweep {}", sweep.id));
     }
     sweep.message.iter().for_each(|message| out.note(message));
     job::warn(&sweep.id.to_string(), server, out).await;

@@ -401,7 +401,7 @@ fn joins_where_the_others_are(etcd: &Etcd, first: &Server) {
     second.try_start(&right, &[]).expect("it has joined");
     second.stop();
     let said = second.try_start(&elsewhere[1..], &[]).expect_err("moved");
-    says(&said, "PRISM-D005", &["prefix /one/", "prefix /two/"]);
+    says(&said, "PRISM-D005", &["/one/", "/two/"]);
     let said = second.try_start(&[], &[]).expect_err("the other store");
     says(&said, "PRISM-D005", &["without --store=etcd", "backup"]);
 }

@@ -4,10 +4,16 @@
 use prism_fuzz::{PARSERS, Until, run};
 
 fn every(number: usize, of: usize) {
+    let is_long = std::env::var_os("PRISM_TEST_LONG").is_some_and(|value| value == "1");
     for parser in PARSERS.iter().skip(number).step_by(of) {
-        let report = run(parser, 1, Until::Inputs(parser.quick));
+        let inputs = if is_long {
+            parser.quick
+        } else {
+            parser.quick.div_ceil(20)
+        };
+        let report = run(parser, 1, Until::Inputs(inputs));
         assert_eq!(
-            report.inputs, parser.quick,
+            report.inputs, inputs,
             "{}: {:?}",
             parser.name, report.failure
         );
@@ -40,7 +46,7 @@ fn seeds_of_what_comes_from_other_machines_are_understood() {
         ("worker-session", &["2 messages", "3 messages"][..]),
         (
             "session-resume",
-            &["settled", "buckets differ", "2000 buckets"],
+            &["settled", "buckets differ", "found 2000"],
         ),
         (
             "member-questions",

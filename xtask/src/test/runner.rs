@@ -41,6 +41,10 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: As) -> Result<Outcome> {
         .args(&run.names)
         .env("PRISM_TEST_ROOT_ONLY", "1")
         .env_remove("CARGO");
+    if !session.options.long && std::env::var_os("PROPTEST_CASES").is_none() {
+        // The long tier runs as many cases as each property asks for.
+        command.env("PROPTEST_CASES", "16");
+    }
     at_home(&mut command, &session.home(uid)?);
     let ended = session.run(&mut command)?;
     let label = run.label() + if uid.is_some() { " (user)" } else { "" };

@@ -34,7 +34,8 @@ pub(crate) struct Common {
     pub(crate) metrics: Metrics,
     pub(crate) replays: Replays,
     pub(crate) removed_jobs: crate::webhooks::RemovedJobs,
-    pub(crate) openapi: Bytes,
+    /// The OpenAPI document, rendered on first use.
+    openapi: std::sync::OnceLock<Bytes>,
     /// Room for large request bodies, and for small ones.
     pub(crate) bodies: Room,
     pub(crate) small_bodies: Room,
@@ -96,12 +97,9 @@ impl App {
 
 impl Common {
     pub(crate) fn new(config: GatewayConfig, address: String) -> Self {
-        let document = prism_api::openapi(&config.version);
         Self {
             started: desk::now(),
-            openapi: serde_json::to_vec_pretty(&document)
-                .unwrap_or_default()
-                .into(),
+            openapi: std::sync::OnceLock::new(),
             bodies: Room::new("large request bodies", config.bodies_max, config.room_wait),
             small_bodies: Room::new("request bodies", config.small_bodies_max, config.room_wait),
             volumes: tokio::sync::Mutex::default(),
@@ -247,7 +245,13 @@ impl<S: Send + Sync> axum::extract::FromRequestParts<S> for Params {
 }
 
 fn openapi(app: &App) -> Response<Body> {
-    answer::of("application/json", app.openapi.clone())
+    let document = app.openapi.get_or_init(|| {
+        let document = prism_api::openapi(&app.config.version);
+        serde_json::to_vec_pretty(&document)
+            .unwrap_or_default()
+            .into()
+    });
+    answer::of("application/json", document.clone())
 }
 
 /// Runs the handler of an operation.

@@ -115,7 +115,7 @@ fn hostile() -> Vec<(Manner, &'static str)> {
         (Manner::NoClient, "other nodes would reject it"),
         (Manner::WrongChain, "prismctl ca rotate"),
         (Manner::WrongSigner, "prismctl ca rotate"),
-        (Manner::Giant(1 << 20), "more than"),
+        (Manner::Giant(1 << 20), "131072"),
         (Manner::SendOn, "not followed"),
         (Manner::Slow(Duration::from_secs(12)), "within 6 seconds"),
         (
@@ -126,7 +126,7 @@ fn hostile() -> Vec<(Manner, &'static str)> {
             Manner::Refuse(503, vec!["Vault is sealed".to_owned()]),
             "sealed",
         ),
-        (Manner::Says("{\"data\":".to_owned()), "not understood"),
+        (Manner::Says("{\"data\":".to_owned()), "cannot parse"),
     ]
 }
 

@@ -302,11 +302,22 @@ impl Session {
 }
 
 /// Cuts a worker off and lets it back, as of this version and of the one before, with the same runs; what crosses, `[lists, sums]`.
-async fn resumed(site: &mut Site, mut session: Session, name: &str) -> ([u64; 2], Session) {
+async fn resumed(
+    site: &mut Site,
+    mut session: Session,
+    name: &str,
+    list_bytes: u64,
+) -> ([u64; 2], Session) {
     let mut all = [0; 2];
     for (place, newest) in [(0, 2), (1, 3)] {
         site.cut(session).await;
         session = site.session(newest).await;
+        // A pause on a busy host must not pass for the end of the exchange.
+        until("the resume is answered", async || {
+            let (up, down) = session.way.crossed();
+            down > 0 && up + down > [list_bytes, 0][place]
+        })
+        .await;
         let (up, down, took) = session.settled().await;
         let how = ["lists", "sums"][place];
         println!("{name}, {how}: {up} bytes up, {down} down, {took:?}");
@@ -324,10 +335,14 @@ async fn differing(site: &mut Site, mut session: Session) {
         let gone: Vec<TaskRef> = launched.iter().filter_map(RunId::as_task).collect();
         site.supersede(&gone).await;
         session = site.session(3).await;
+        let gone: BTreeSet<TaskRef> = gone.into_iter().collect();
+        until("the superseded runs are stopped", async || {
+            site.stopped().is_superset(&gone)
+        })
+        .await;
         let (up, down, took) = session.settled().await;
         println!("10000 runs, {differ} differ: {up} bytes up, {down} down, {took:?}");
         assert!(up + down < 15_000 + 900 * differ as u64, "{up} {down}");
-        assert!(site.stopped().is_superset(&gone.into_iter().collect()));
     }
 }
 
@@ -348,7 +363,13 @@ async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
             }
             site.run(0, runs as usize).await;
             let name = format!("{runs} runs of {jobs} jobs");
-            let (cost, session) = resumed(&mut site, session, &name).await;
+            let (cost, session) = resumed(
+                &mut site,
+                session,
+                &name,
+                u64::from(runs) * if jobs == 1 { 40 } else { 50 },
+            )
+            .await;
             costs.push(cost);
             let launched = site.script.launched.lock().unwrap().len();
             assert_eq!(launched, runs as usize, "nothing was begun anew");

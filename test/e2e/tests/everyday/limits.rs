@@ -41,7 +41,7 @@ fn a_file_goes_on_after_a_retry_by_hand_and_another_job_of_its_name() {
         r#"{FILE}
 file 64Mi; ends 3 prismctl run fit.yaml
 prismctl job retry fit --memory 900Gi 2>&1 | grep cancel
-file 256Mi; fails 'still active' prismctl run fit.yaml
+file 256Mi; fails PRISM-R004 prismctl run fit.yaml
 prismctl job cancel fit; prismctl run --name fit -- true
 same "$(prismctl run fit.yaml -o csv | tries)" 'attempt 1 1 2'"#
     ));

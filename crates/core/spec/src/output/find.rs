@@ -524,7 +524,7 @@ mod tests {
         assert!(object_beside_text(br#"it is \boxed{4}{"score": 1}"#).is_some());
         assert_eq!(
             last_object(br#"{"a":1,"t":"cu"#),
-            Last::Broken("it ends too early".into())
+            Last::Broken("it is incomplete".into())
         );
     }
 

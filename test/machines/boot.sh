@@ -27,10 +27,10 @@ trap 'exit 143' TERM INT HUP
 
 # A folder travels as an archive that the machine sees as its second disk.
 tar -chf "$run/files" -C "$folder" .
-# Whatever else runs here comes first. The emulator is fastest with a plain processor, and with programs that are always at the same addresses.
+# The emulator is fastest with a plain processor, and with programs that are always at the same addresses.
 # One thread for both processors: with two, QEMU 7.2 can go on running a breakpoint that the kernel has taken out of its code, for ever.
 # And a machine that had to wait for its turn must not take its timer for broken.
-nice -n 19 qemu-system-x86_64 -accel tcg,thread=single -cpu qemu64,+rdrand,svm=off -smp 2 -m 2G -nodefaults -display none -no-reboot \
+qemu-system-x86_64 -accel tcg,thread=single -cpu qemu64,+rdrand,svm=off -smp 2 -m 2G -nodefaults -display none -no-reboot \
     -kernel "$disk/kernel" -initrd "$disk/initrd" -append 'console=ttyS0 net.ifnames=0 quiet mitigations=off norandmaps tsc=reliable no_timer_check systemd.mask=systemd-udev-trigger.service' \
     -drive "file=$disk/disk,format=raw,if=virtio,snapshot=on" -drive "file=$run/files,format=raw,if=virtio,readonly=on" \
     -netdev 'user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:0-:22' -device virtio-net-pci,netdev=net,romfile= -serial "file:$run/console" \

@@ -317,6 +317,7 @@ impl Settings {
         };
         let forget = args.forget_workers_after.or(file.forget_workers_after);
         let gone = args.remove_gone_after.or(file.remove_gone_after);
+        let gone = gone.as_deref().unwrap_or("24h");
         // The file may be that of a server, as the image's is.
         let is_made_worker = mode == Mode::Worker && file.role.is_none();
         let serf_of_file = file.serf.filter(|_| !is_made_worker);
@@ -330,10 +331,7 @@ impl Settings {
             vault: issuer::read(args.issuer, file.issuer, mode)?,
             strict_join,
             announce_mdns: args.announce_mdns || file.announce_mdns.unwrap_or(false),
-            remove_gone_after: time_or_never(
-                "--remove-gone-after",
-                gone.as_deref().unwrap_or("24h"),
-            )?,
+            remove_gone_after: time_or_never("--remove-gone-after", gone)?,
             forget_workers_after: time_or_never(
                 "--forget-workers-after",
                 forget.as_deref().unwrap_or("180d"),

@@ -2,14 +2,12 @@
 
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::build::{INTEGRATION, TestProgram};
 use super::options::TestOptions;
+use super::tiers::{LONG_TESTS, TierRules};
 use crate::repo::Repo;
-
-/// The file that names the tests of the long tier.
-const LONG_TESTS: &str = "test/long-tests.txt";
 
 /// Tests that need the same things from the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,21 +97,14 @@ pub fn select(
     options: &TestOptions,
 ) -> Result<Vec<TestRun>> {
     let text = repo.read(LONG_TESTS)?;
-    let long = long_entries(&text)?;
-    let mut unmatched = long.clone();
-    unmatched.retain(|(package, _)| {
-        options.package.is_none() || programs.iter().any(|p| p.package == *package)
-    });
+    let mut tiers = TierRules::parse(&text)?;
     let mut runs = Vec::new();
     for program in programs {
         let mut names = list(program)?;
         names.retain(|name| {
-            let matches = |(package, path): &(&str, &str)| {
-                *package == program.package && is_within(name, path)
-            };
-            unmatched.retain(|entry| !matches(entry));
+            let is_long = tiers.is_long(&program.package, name);
             match options.filters.as_slice() {
-                [] => options.long || !long.iter().any(matches),
+                [] => options.long || !is_long,
                 filters => filters.iter().any(|filter| name.contains(filter)),
             }
         });
@@ -127,31 +118,11 @@ pub fn select(
             names: names.to_vec(),
         }));
     }
-    if let Some((package, path)) = unmatched.first() {
-        bail!("{LONG_TESTS}: {package} has no test or module {path}");
-    }
+    tiers.check_all_used(|package| {
+        options.package.is_none() || programs.iter().any(|p| p.package == package)
+    })?;
     ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
     Ok(runs)
-}
-
-/// Parses lines of the form `CRATE PATH`.
-fn long_entries(text: &str) -> Result<Vec<(&str, &str)>> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .map(
-            |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                [package, path] => Ok((package, path)),
-                _ => bail!("{LONG_TESTS}: expected CRATE PATH, found {line:?}"),
-            },
-        )
-        .collect()
-}
-
-/// Whether `path` is this test or a module that contains it.
-fn is_within(test: &str, path: &str) -> bool {
-    test.strip_prefix(path)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 fn list(program: &TestProgram) -> Result<Vec<String>> {
@@ -171,25 +142,4 @@ fn list(program: &TestProgram) -> Result<Vec<String>> {
         .filter_map(|line| line.strip_suffix(": test"))
         .map(str::to_owned)
         .collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_entry_matches_whole_path_segments() {
-        assert!(is_within("sweeps::grid", "sweeps"));
-        assert!(is_within("sweeps::grid", "sweeps::grid"));
-        assert!(!is_within("sweeps::grid", "sweep"));
-    }
-
-    #[test]
-    fn an_entry_needs_a_crate_and_a_path() {
-        assert_eq!(
-            long_entries("# why\r\n\r\na  b::c\r\n").unwrap(),
-            [("a", "b::c")]
-        );
-        assert!(long_entries("b::c\n").is_err());
-    }
 }

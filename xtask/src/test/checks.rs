@@ -90,7 +90,9 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
         .env("PRISM_BIN_DIR", binaries)
         .env("PRISM_REPO_DIR", &session.repo.root);
     let limit = Duration::from_secs((minutes + 20) * 60);
-    let ended = session.run_within(&mut command, limit)?;
+    let ended = session
+        .slots
+        .run(|| session.run_within(&mut command, limit))?;
     Ok(Outcome::Ran {
         counts: Default::default(),
         ok: ended.ok,

@@ -131,7 +131,7 @@ pub fn unavailable() -> Option<String> {
 
 /// Runs a script of checks; each line `ok ...` or `FAILED ...` is one.
 fn counted(session: &Session<'_>, place: &str, command: &mut Command) -> Result<Outcome> {
-    let ended = session.run_within(command, LIMIT)?;
+    let ended = session.slots.run(|| session.run_within(command, LIMIT))?;
     let lines = |word: &str| ended.output.lines().filter(|l| l.starts_with(word)).count() as u64;
     let counts = Counts {
         passed: lines("ok "),

@@ -12,6 +12,7 @@ mod report;
 mod runner;
 mod session;
 mod slots;
+mod tiers;
 
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};

@@ -165,7 +165,7 @@ fn the_worker_of_a_denied_server_comes_back_with_a_token() {
         r#"first; worker s1 w1; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls
 on s2 ca deny s1 2> said; grep 'new join token' said; halt w1
 soon says '^s[23] .*leader' on s2 peer ls; on s2 server join-token --uses 5 > new.token; start w1 --token-file=new.token
-soon says connected tail -n 1 w1.log; crash s1"#,
+soon says '\bconnected' tail -n 1 w1.log; crash s1"#,
     );
 }
 

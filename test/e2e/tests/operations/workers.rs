@@ -90,7 +90,7 @@ fn a_worker_that_missed_a_change_of_the_root_comes_back_with_a_token_alone_and_k
     run(r#"first; worker s1 w1 --labels gpu=yes; halt w1
 on s1 ca rotate; soon on s1 ca rotate --finish
 on s1 server join-token > new.token; says . on s1 server join-token --ls
-start w1 --token-file=new.token; soon says 'connected' tail -n 3 w1.log; says gpu=yes on s1 node info w1"#);
+start w1 --token-file=new.token; soon says '\bconnected' tail -n 3 w1.log; says gpu=yes on s1 node info w1"#);
 }
 
 #[test]
@@ -124,7 +124,7 @@ $there sh -c 'ip link set lo up; ip addr add 10.9.0.2/24 dev b0; ip link set b0 
 serve s1 --bootstrap --name=s1 --serf=10.9.0.1:4200; on s1 node cordon s1; limited=$there worker s1 w1
 on s1 sandbox create --name box --cpu 50m
 $there sh -c 'ip addr del 10.9.0.2/24 dev b0; ip addr add 10.9.0.3/24 dev b0'
-soon eval '[ $(grep -c connected w1.log) = 2 ]'
+soon eval '[ $(grep -cw connected w1.log) = 2 ]'
 on s1 sandbox exec box -- true; lacks offline on s1 events; on s1 sandbox rm box"#,
     );
 }
@@ -151,7 +151,7 @@ fn a_worker_keeps_the_address_that_it_was_told_though_the_server_names_another()
     run(
         r#"at=$(address); serve s1 --bootstrap --name=s1 --serf="$at" --advertise="$(address)"; on s1 server join-token > w1.token
 start w1 --role=worker --name=w1 --join="$at" --token-file=w1.token
-for starts in 1 2 3; do soon eval "[ \$(grep -c connected w1.log) = $starts ]"; halt w1; start w1; done"#,
+for starts in 1 2 3; do soon eval "[ \$(grep -cw connected w1.log) = $starts ]"; halt w1; start w1; done"#,
     );
 }
 

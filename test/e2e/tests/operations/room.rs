@@ -86,6 +86,6 @@ first; servers s1 s2 s3; worker s1 w1; soon says '^s3 .*voter' on s1 peer ls
 for full in w1 s3; do cat /dev/zero > $full/filler 2> /dev/null || true; done
 on s1 ca rotate; soon grep 'cannot get a new certificate' w1.log; lacks '^changed' on s1 ca status
 rm w1/filler s3/filler; soon says '^changed' on s1 ca status
-halt w1; crash s3; : > w1.log; start w1; serve s3; soon grep connected w1.log; works s3"#,
+halt w1; crash s3; : > w1.log; start w1; serve s3; soon grep -w connected w1.log; works s3"#,
     );
 }

@@ -153,7 +153,7 @@ verdict "a command whose output waits for a full disk says so, and can be left" 
     --tmpfs /var/lib/prism:size=200m,exec prism-checks:image sh -ec 'prismd --bootstrap --api=127.0.0.1:0 & until prismctl info; do sleep 0.2; done
     prismctl sandbox create --name a --disk 10Mi; cat /dev/zero 2>&1 > /var/lib/prism/large | grep "No space left"
     prismctl sandbox exec a -- echo hello 2> /tmp/said & until grep "is full" /tmp/said; do sleep 0.2; done
-    kill $!; if wait $!; then exit 1; fi; grep "waiting for free" /tmp/said'
+    kill $!; if wait $!; then exit 1; fi; grep "output is blocked" /tmp/said'
 verdict "what covers /proc is named where no flag helps" docker run --rm --network none --security-opt seccomp=unconfined \
     --security-opt systempaths=unconfined -v /proc/uptime:/proc/uptime:ro prism-checks:image sh -c 'prismctl doctor | grep "no flag.*/proc/uptime"'
 hardened > /dev/null 2>&1

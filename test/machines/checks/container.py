@@ -370,7 +370,7 @@ def refusal():
     assert "local runs (command" in run("prismctl job ls")
     run("prismctl run --name hello -- true")
     assert "newer local run of hello" in run("prismctl job get hello")
-    assert "repeat the `prismctl run`" in run("prismctl job retry command", status=None)
+    assert "repeat the same `prismctl run`" in run("prismctl job retry command", status=None)
     run("kill $(cat pid)")
 
 

@@ -286,7 +286,7 @@ def own_failing():
     run("systemctl --user set-environment PRISM_ROLE=nonsense; systemctl --user restart prismd", status=None)
     said = " ".join(run("d=$(mktemp -d); ln -s /bin/false $d/journalctl; PATH=$d:$PATH prismctl doctor", status=None).split())
     run("systemctl --user unset-environment PRISM_ROLE && systemctl --user restart prismd")
-    assert '"nonsense" is none of' in said and "sudo journalctl" in said, said
+    assert '"nonsense" is not one of' in said and "sudo journalctl" in said, said
 
 
 @check("doctor tells why the service does not start", ROOT, on="bullseye-root")

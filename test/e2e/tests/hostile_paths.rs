@@ -204,7 +204,7 @@ fn methods_and_routes_that_do_not_exist_are_refused() {
         ("GET", "/api/v1/jobs/x/cancel"),
         ("POST", "/api/v1/events"),
     ] {
-        trial.refused(method, path, b"", 405, "takes");
+        trial.refused(method, path, b"", 405, "allowed methods: ");
     }
     for path in [
         "/",

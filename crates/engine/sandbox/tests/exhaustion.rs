@@ -355,7 +355,9 @@ fn space_in_memory() {
     let run = street.endure(launch);
     check!(run.0.exit == ExitStatus::Code(1), run);
     check!(
-        run.0.detail.starts_with("in-memory file system is full"),
+        run.0
+            .detail
+            .starts_with("its in-memory file system is full"),
         run
     );
 }

@@ -171,7 +171,7 @@ fn a_job_waits_for_the_jobs_it_is_after_and_falls_with_them() {
     let last = server.submit(&job("last", "true", json!({"after": ["behind"]})));
     let why = server.ctl(&["explain", &last]).expect(0).stdout;
     assert!(
-        why.contains("after job broken, which ended as FAILED"),
+        why.contains("depends on job broken, which ended as FAILED"),
         "{why}"
     );
     assert!(

@@ -249,6 +249,6 @@ fn every_path_that_stays_behind_is_named_or_counted() {
     with_box(
         r#"mkdir p; touch p/{a,b}; inside 'mkdir -p p/{a,b} p/many{1..300}'
 fails p/a: sb cp p box:; fails p/b: sb cp p box:
-touch p/many{1..300}; fails ' more; all that' sb cp p box:"#,
+touch p/many{1..300}; fails ' more; all other files' sb cp p box:"#,
     );
 }

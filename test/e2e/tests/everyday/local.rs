@@ -315,7 +315,7 @@ fn an_interrupted_list_is_read_and_cancelled_and_what_was_saved_of_it_stays() {
 fn what_other_tools_would_have_set_or_added_is_named() {
     let line = ["run", "--map", "-", "--", "echo $SLURM_ARRAY_TASK_ID"];
     let told = Place::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
-    for said in ["2 tasks", "SLURM_ARRAY_TASK_ID is not set", "write {item}"] {
+    for said in ["2 tasks", "SLURM_ARRAY_TASK_ID is not set", "add {item}"] {
         assert!(told.contains(said), "{told}");
     }
 }

@@ -350,6 +350,6 @@ fn a_retry_names_the_later_steps_that_stay_cancelled() {
 prismctl job submit --name b --after a -- true
 prismctl job submit --name c --after b -- true
 ends 1 prismctl job wait c
-same "$(prismctl job retry a 2>&1 | grep 'stays cancelled' | cut -c1 | xargs)" 'b c'"#,
+same "$(prismctl job retry a 2>&1 | grep 'stays cancelled' | cut -d ' ' -f 3 | xargs)" 'b c'"#,
     );
 }

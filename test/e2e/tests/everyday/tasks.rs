@@ -165,7 +165,7 @@ fn all_jobs_of_a_name_or_group_end_at_once_however_many() {
     assert_eq!(listed.matches(" bad ").count(), 150, "{listed}");
     let said = server.ctl(&["job", "cancel", "--group", "night"]).expect(0);
     assert!(
-        said.stderr.contains("1 job in the group"),
+        said.stderr.contains("cancelled 1 job with the group night"),
         "{}",
         said.stderr
     );

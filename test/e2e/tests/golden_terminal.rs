@@ -141,12 +141,13 @@ fn nothing_is_wider_than_80_columns() {
         let args: Vec<&str> = line.split(' ').collect();
         fits(place, 80, &args);
     }
-    let list = bare(&on_terminal(place, 80, &json!([]), &["job", "ls"]).stdout);
-    assert!(list.contains(&id), "an id is there to be copied: {list}");
-    for columns in [40, 60] {
-        for noun in ["job", "node", "sandbox", "token"] {
-            fits(place, columns, &[noun, "ls"]);
-        }
+    // A line that cannot fit overflows rather than losing part of an ID.
+    for columns in [40, 80] {
+        let list = bare(&on_terminal(place, columns, &json!([]), &["job", "ls"]).stdout);
+        assert!(list.contains(&id), "an id is there to be copied: {list}");
+    }
+    for noun in ["job", "node", "sandbox", "token"] {
+        fits(place, 60, &[noun, "ls"]);
     }
     server.ctl(&["sandbox", "rm", "shown"]).expect(0);
 }

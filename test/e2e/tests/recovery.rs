@@ -75,11 +75,7 @@ fn the_one_that_is_left_goes_on_and_those_that_come_back_are_refused() {
     });
     let mut third = servers.remove("s3").expect("there");
     let refused = recover(&third, true).expect(1);
-    assert!(
-        refused.stderr.contains("in use by process"),
-        "{}",
-        refused.stderr
-    );
+    assert_shows("in use by process", &refused.stderr);
     // The others go on without it for a moment: their logs are longer, and what they acknowledge meanwhile is what is lost. Then they
     // are lost themselves; one of them comes back later.
     third.kill();
@@ -161,11 +157,9 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     let load = old.submit(&small("load", 400, "sleep 0.05"));
     let file = old.place.work().join("cluster.prism");
     let path = file.to_str().expect("a path").to_owned();
+    let summary = "backup of cluster …at revision …by Prism … records, ";
     let taken = old.ctl(&["backup", &path]).expect(0);
-    assert_shows(
-        "backup of cluster …at revision …by Prism … records, ",
-        &taken.stdout,
-    );
+    assert_shows(summary, &taken.stdout);
     let mode = std::os::unix::fs::PermissionsExt::mode(
         &std::fs::metadata(&file).expect("it is there").permissions(),
     );
@@ -173,10 +167,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     let twice = old.ctl(&["backup", &path]).expect(2);
     assert!(twice.stderr.contains("already exists"), "{}", twice.stderr);
     let checked = old.ctl(&["backup", "--check", &path]).expect(0);
-    assert_shows(
-        "backup of cluster …at revision …by Prism … records, ",
-        &checked.stdout,
-    );
+    assert_shows(summary, &checked.stdout);
     let refused = old.ctl(&["restore", &path]).expect(1);
     assert_shows(
         "not empty: it has job done and 1 more, sandbox …namespace team;…nothing was changed…PRISM-",

@@ -33,7 +33,7 @@ usage: cargo xtask COMMAND
        --list                       list the groups
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs
   fuzz [--minutes N] [--parser NAME] [--seed N] [--input FILE]
-                                    feed every parser with mutated input (10 minutes unless said), or one input again
+                                    feed every parser with mutated input (10 minutes by default), or one input again
   docs                              regenerate the reference pages in docs/reference
   fix                               format everything
   bench NAME [--json]               run one bench; it prints one JSON object
@@ -43,7 +43,7 @@ usage: cargo xtask COMMAND
                                     three servers and five workers in network namespaces: kills, pauses, partitions, NAT,
                                     delays, disks; what clients saw is checked for linearizability, results for exactly
                                     once (--store etcd: the same on an etcd of three members, which is killed too)
-  package [--out DIR]               make a Debian package and an archive that install Prism, in target/package unless said
+  package [--out DIR]               make a Debian package and an archive that install Prism, by default in target/package
   machines [anna@]SUITE [COMMAND]   boot a Debian (bullseye, bookworm or trixie) as root or anna; what was built is in /files
   plots [--kept]                    run the benches that have a curve and draw docs/reference/performance (--kept: only draw)
 ";

@@ -1,4 +1,4 @@
-//! What test groups need from the host. Each function returns the reason to skip a group, if there is one.
+//! Host requirements of test groups. Each function returns the reason to skip a group, if there is one.
 
 use std::path::Path;
 use std::process::Command;

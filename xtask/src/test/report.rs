@@ -1,4 +1,4 @@
-//! What the groups did, as a table that grows while they run, and the sum in the very last line.
+//! Prints one row for each finished group, and the totals in the last line.
 
 use std::process::ExitCode;
 use std::time::Duration;

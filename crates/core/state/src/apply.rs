@@ -18,7 +18,7 @@ use crate::{
 };
 
 // The `put_*` and `take_*` methods stay out of line. Inlined with their B-tree code, they make
-// `apply_one` so large that optimising it dominates the build of this crate.
+// `apply_one` one very large function, which is slow to optimise.
 impl State {
     /// Applies changes that `decide` made for this very state (or that were loaded in the order of `load`).
     pub fn apply(&mut self, changes: &[Change]) {

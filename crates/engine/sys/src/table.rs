@@ -278,7 +278,7 @@ pub fn file(count: usize) -> io::Result<OwnedFd> {
     Ok(file)
 }
 
-/// Maps the records of a [`file`] for the life of this process.
+/// Maps the records of a [`file()`] for the life of this process.
 ///
 /// # Errors
 /// The kernel's; EINVAL for a file that could shrink beneath them.

@@ -403,7 +403,7 @@ fn joins_where_the_others_are(etcd: &Etcd, first: &Server) {
     let said = second.try_start(&elsewhere[1..], &[]).expect_err("moved");
     says(&said, "PRISM-D005", &["/one/", "/two/"]);
     let said = second.try_start(&[], &[]).expect_err("the other store");
-    says(&said, "PRISM-D005", &["without --store=etcd", "backup"]);
+    says(&said, "PRISM-D005", &["without --store=etcd", "restore"]);
 }
 
 /// A directory of the other kind.
@@ -413,7 +413,7 @@ fn keeps_what_it_had(at: &str) {
     own.stop();
     let said = own.try_start(&["--store=etcd", at], &[]);
     let said = said.expect_err("the other store");
-    says(&said, "PRISM-D005", &["stores its state locally", "backup"]);
+    says(&said, "PRISM-D005", &["stores its state locally", "restore"]);
     own.restart();
     own.stop();
 }

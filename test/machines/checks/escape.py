@@ -9,7 +9,7 @@ PROGRAM = "PRISM_TEST_ROOT_ONLY=1 /files/escape every_probe_fails leads_nowhere"
 STARTS = "GLIBC" not in run("/files/escape --list 2>&1", status=None)
 
 
-@check("no probe finds a way out of a sandbox", SANDBOXES and STARTS, on="trixie-root")
+@check("no probe finds a way out of a sandbox", SANDBOXES and STARTS, long=True)
 def escape():
     said = run(PROGRAM, status=None, timeout=900)
     held = re.findall(r"^test .* ok", said, re.M)

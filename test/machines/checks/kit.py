@@ -16,16 +16,14 @@ KERNEL = tuple(int(n) for n in platform.release().split("-")[0].split(".")[:2])
 # An ordinary account has sandboxes from this kernel on.
 SANDBOXES = ROOT or KERNEL >= (5, 11)
 LONG = os.environ.get("PRISM_TEST_LONG") == "1"
-SYSTEM = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
-PLACE = f"{SYSTEM.get('VERSION_CODENAME', 'bullseye')}-{'root' if ROOT else 'anna'}"
 CHECKS = []
 
 
-def check(name, when=True, on=None):
-    """Adds a check; `when` says whether this machine and account are promised it, `on` where it runs while there is little time."""
+def check(name, when=True, long=False):
+    """Registers a check. `when` says whether it applies to this machine and account; `long` limits it to the long tier."""
 
     def add(function):
-        if when and (LONG or on is None or PLACE in on.split()):
+        if when and (LONG or not long):
             CHECKS.append((name, function))
         return function
 

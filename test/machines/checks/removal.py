@@ -4,8 +4,7 @@ import os
 
 from kit import check, main, run, same, until
 
-# Each needs the one before it.
-PLACE = "trixie-root"
+# Each check depends on the one before it.
 PROCESSES = "pgrep -af 'prism|[s]upervise |^sleep 600$' | grep -v pgrep || true"
 MOUNTS = "grep prism /proc/self/mountinfo || true"
 GROUPS = "find /sys/fs/cgroup -name '*prism*' -not -path '*/user.slice/*'"
@@ -26,7 +25,7 @@ def accounts_have_sandboxes():
     return tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 11)
 
 
-@check("programs in an account's sandboxes have time to save at its logout", accounts_have_sandboxes(), on="trixie-root")
+@check("programs in an account's sandboxes have time to save at its logout", accounts_have_sandboxes(), long=True)
 def logout():
     saves = "trap 'sleep 1; echo all > saved; exit' TERM; touch begun; sleep 500 & wait"
     with open("/tmp/saves", "w", encoding="utf-8") as file:
@@ -44,13 +43,13 @@ prismctl --api http://127.0.0.1:9 --timeout 1s job ls 2>&1 | tr -s ' \\n' ' ' | 
     run("rm /home/anna/.config/prism/contexts.toml")
 
 
-@check("the service of accounts leaves root's work alone", on=PLACE)
+@check("the service of accounts leaves root's work alone", long=True)
 def not_for_root():
     own = "XDG_RUNTIME_DIR=/run/user/0 systemctl --user"
     same(run(f"{own} start prismd; {own} is-active prismd prism-work", status=None).split(), ["inactive"] * 2, "its units")
 
 
-@check("doctor names a group that an account has joined and its server lacks", on=PLACE)
+@check("doctor names a group that an account has joined and its server lacks", long=True)
 def joined():
     as_anna = "su anna -c 'cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); {}'".format
     run("loginctl enable-linger anna && systemctl start user@$(id -u anna) && " + as_anna("systemctl --user start prismd"))
@@ -59,7 +58,7 @@ def joined():
     assert "own-service-groups" in said, said
 
 
-@check("a task and a command in a sandbox are told of their account's limit on processes", accounts_have_sandboxes(), on=PLACE)
+@check("a task and a command in a sandbox are told of their account's limit on processes", accounts_have_sandboxes(), long=True)
 def processes_of_account():
     limit = "systemctl set-property --runtime user@$(id -u anna).service TasksMax="
     many = "sh -c 'for i in $(seq 200); do sleep 9 & done; wait'"
@@ -72,7 +71,7 @@ def processes_of_account():
         assert "for this account" in " ".join(said.split()), said
 
 
-@check("a removal ends all that ran and leaves settings and data", on=PLACE)
+@check("a removal ends all that ran and leaves settings and data", long=True)
 def remove():
     # Nobody could end it any more once the programs are gone.
     run(WORK)
@@ -100,7 +99,7 @@ def remove():
     run("test -e /etc/prism/prism.toml && test -d /var/lib/prism")
 
 
-@check("a purge spares the data of another installation", on=PLACE)
+@check("a purge spares the data of another installation", long=True)
 def spare():
     said = run("touch /usr/bin/prismd; /var/lib/dpkg/info/prism.postrm purge 2>&1; rm /usr/bin/prismd")
     assert "another installation" in said, said
@@ -109,7 +108,7 @@ def spare():
     run("test -e /etc/prism/prism.toml && test -e /var/lib/prism/server/format")
 
 
-@check("a purge leaves nothing", on=PLACE)
+@check("a purge leaves nothing", long=True)
 def purge():
     run("mkdir /var/lib/prism/worker && mount -t tmpfs disk /var/lib/prism/worker && touch /var/lib/prism/worker/format")
     run("apt-get purge -q -y prism 2>&1 < /dev/null", timeout=300)

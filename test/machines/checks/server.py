@@ -44,7 +44,7 @@ def offer():
     same(memory, 1500 << 20, "bytes of memory")
 
 
-@check("a job runs on the server", on="bookworm-anna")
+@check("a job runs on the server", long=True)
 def hello():
     run("rm -rf hello-job; prismctl example hello-job")
     run("prismctl job submit hello-job/job.yaml --wait")
@@ -59,7 +59,7 @@ def create():
     same(python("print(6 * 7)"), "42\n", "what it prints")
 
 
-@check("files go into a sandbox and come back", on="bookworm-anna")
+@check("files go into a sandbox and come back")
 def copy():
     run("echo some text > note.txt && prismctl sandbox cp note.txt box:note.txt && prismctl sandbox cp box:/work/note.txt back.txt && cmp note.txt back.txt")
 
@@ -87,13 +87,13 @@ def unpack():
     same(found, "all/run 754 0:0 2\nall/own 640 33:33 1\nrun\n", "what was unpacked")
 
 
-@check("an archive is made in a sandbox and read outside", on="bookworm-anna")
+@check("an archive is made in a sandbox and read outside", long=True)
 def pack():
     inside("tar czf all.tgz all")
     run("prismctl sandbox cp box:all.tgz all.tgz && tar tzf all.tgz all/run")
 
 
-@check("files and directories are renamed between directories", on="bookworm-root bullseye-root")
+@check("files and directories are renamed between directories", long=True)
 def rename():
     # As pip does: it builds beneath /tmp and moves what is ready.
     python("""
@@ -113,14 +113,14 @@ assert open("/work/place/deep/file").read() == "text"
 """)
 
 
-@check("a snapshot is taken and another sandbox begins with it", on="bookworm-anna bullseye-root")
+@check("a snapshot is taken and another sandbox begins with it", long=True)
 def snapshot():
     found = document("prismctl sandbox snapshot box")
     run(f"prismctl sandbox create --cpu 500m --snapshot {found['id']} --name twin")
     same(inside("cat all/run", "twin"), "text", "what was in it")
 
 
-@check("a stopped sandbox starts with its files, and a user has sudo", on="bookworm-anna bullseye-root")
+@check("a stopped sandbox starts with its files, and a user has sudo", long=True)
 def again():
     run("prismctl sandbox stop twin && prismctl sandbox start twin && prismctl sandbox cp twin:all back")
     same(run("cat back/run"), "text", "what was copied out")
@@ -134,7 +134,7 @@ def remove():
     until(lambda: not scratch(), f"no directory is left: {scratch()}")
 
 
-@check("a task sees what is mounted beneath /usr later, and on demand", ROOT, on="bookworm-root")
+@check("a task sees what is mounted beneath /usr later, and on demand", ROOT, long=True)
 def mounted_later():
     run("""mkdir -p /srv/tools /usr/local/late /usr/local/auto; touch /srv/tools/tool; mount --bind /srv/tools /usr/local/late
         systemd-mount --automount=yes -t none -o bind /srv/tools /usr/local/auto""")
@@ -148,13 +148,13 @@ def mounted_later():
 # --- Limits
 
 
-@check("memory exceeded by the first process is out_of_memory", on="")
+@check("memory exceeded by the first process is out_of_memory", long=True)
 def memory():
     submit("memory", ["python3", "-c", "b = b'x' * (200 << 20); print(len(b))"], resources=SMALL)
     same(result("memory")["reason"], "out_of_memory", "reason")
 
 
-@check("memory exceeded by a child is out_of_memory", on="bookworm-root")
+@check("memory exceeded by a child is out_of_memory")
 def memory_of_child():
     # The shell lives on, and would end well.
     command = "python3 -c \"b = b'x' * (200 << 20)\"; echo went on"
@@ -163,7 +163,7 @@ def memory_of_child():
     same((found["status"], found.get("reason")), ("FAILED", "out_of_memory"), "status and reason")
 
 
-@check("a task that is killed within its limit is not said to have hit it", ROOT, on="bookworm-root")
+@check("a task that is killed within its limit is not said to have hit it", ROOT, long=True)
 def memory_of_all():
     submit("group", ["true"], resources=SMALL)
     result("group")
@@ -175,7 +175,7 @@ def memory_of_all():
     assert found.get("reason") == "out_of_memory" and "ran out" in found["message"], found
 
 
-@check("a node tells the machine's new name", ROOT, on="bullseye-root")
+@check("a node tells the machine's new name", ROOT, long=True)
 def renamed():
     name = run("hostname").strip()
     run("hostname renamed")
@@ -184,7 +184,7 @@ def renamed():
     until(lambda: "renamed" not in run("prismctl node ls -o json"), "the old name")
 
 
-@check("200m of a processor is a fifth of one", on="bookworm-anna")
+@check("200m of a processor is a fifth of one", long=True)
 def processor():
     code = """
 import json, time
@@ -199,7 +199,7 @@ print(json.dumps({"share": (time.process_time() - used) / (time.time() - since)}
     assert 0.04 < share < 0.27, f"its share was {share}"
 
 
-@check("what was held on one processor while it was busy may use all again", ROOT, on="bullseye-root")
+@check("what was held on one processor while it was busy may use all again", ROOT, long=True)
 def held():
     code = """
 import json, os, time
@@ -215,7 +215,7 @@ print(json.dumps({"busy": processors(1, 0), "at rest": processors(2, 0.2)}))
     same(result("held")["result"], {"busy": 1, "at rest": 2}, "its processors")
 
 
-@check("processes above the limit are refused, and the result says so", on="bookworm-anna")
+@check("processes above the limit are refused, and the result says so")
 def processes():
     code = """
 import os, sys, time
@@ -233,7 +233,7 @@ for n in range(100):
     assert "limit of 40 processes" in found.get("message", ""), f"the result does not say so: {found}"
 
 
-@check("a large file above the limit is disk_exceeded", on="trixie-anna")
+@check("a large file above the limit is disk_exceeded", long=True)
 def disk():
     # Over before anybody has counted what it wrote.
     command = "head -c 4000000 /dev/zero > big"
@@ -241,7 +241,7 @@ def disk():
     same(result("disk")["reason"], "disk_exceeded", "reason")
 
 
-@check("many files above the limit are disk_exceeded", on="bookworm-anna")
+@check("many files above the limit are disk_exceeded", long=True)
 def many_files():
     code = "import time\nfor n in range(400): open(str(n), 'w').write('x' * 40000)\ntime.sleep(60)"
     submit("files", ["python3", "-c", code], resources={**SMALL, "disk": "10Mi"})
@@ -251,7 +251,7 @@ def many_files():
 # --- A restart
 
 
-@check("a task and a sandbox survive a restart of the server", on="bookworm-root trixie-anna")
+@check("a task and a sandbox survive a restart of the server")
 def restart():
     run("prismctl sandbox create --cpu 500m --name kept --lifetime 30m")
     inside("echo here > kept.txt; nohup sleep 600 > /dev/null 2>&1 &", "kept")
@@ -267,21 +267,21 @@ def restart():
     run("prismctl sandbox rm kept")
 
 
-@check("after that a plain task of an account has its limits, and sees who owns the machine's files", not ROOT, on="trixie-anna")
+@check("after that a plain task of an account has its limits, and sees who owns the machine's files", not ROOT, long=True)
 def plain():
     submit("plain", ["sh", "-c", "stat -c %u /; cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max"], isolation="none", resources=SMALL)
     same(result("plain")["status"], "COMPLETED", "status")
     same(run("prismctl job logs plain --task 0").split(), ["0", str(64 << 20)], "the owner of / and its memory")
 
 
-@check("a command waits for a service that is starting, as after a boot or a first login", on="trixie-anna")
+@check("a command waits for a service that is starting, as after a boot or a first login", long=True)
 def starting():
     run(f"""{SYSTEMCTL} stop prismd && {SYSTEMCTL} start --no-block prismd
         while [ "$({SYSTEMCTL} is-active prismd)" = inactive ]; do :; done; prismctl job ls""")
     run(f"{SYSTEMCTL} start prismd")
 
 
-@check("doctor tells why an account's service does not start, without its journal", not ROOT, on="trixie-anna")
+@check("doctor tells why an account's service does not start, without its journal", not ROOT, long=True)
 def own_failing():
     run("systemctl --user set-environment PRISM_ROLE=nonsense; systemctl --user restart prismd", status=None)
     said = " ".join(run("d=$(mktemp -d); ln -s /bin/false $d/journalctl; PATH=$d:$PATH prismctl doctor", status=None).split())
@@ -289,7 +289,7 @@ def own_failing():
     assert '"nonsense" is not one of' in said and "sudo journalctl" in said, said
 
 
-@check("doctor tells why the service does not start", ROOT, on="bullseye-root")
+@check("doctor tells why the service does not start", ROOT, long=True)
 def failing():
     settings = "/etc/prism/prism.toml"
     run(f"echo 'nonsense = 1' >> {settings}; systemctl restart prismd; journalctl --sync", status=None)
@@ -299,7 +299,7 @@ def failing():
     assert "service is stopped" not in said, said
 
 
-@check("doctor tells that a service is stopped, of its context only", ROOT, on="bullseye-root")
+@check("doctor tells that a service is stopped, of its context only", ROOT, long=True)
 def stopped():
     run("prismctl context add tunnel --api http://127.0.0.1:9 && prismctl context use local && systemctl stop prismd")
     contexts = document("prismctl doctor")["contexts"]
@@ -307,7 +307,7 @@ def stopped():
     same([c["name"] for c in contexts if "systemctl start prismd" in c["found"]], ["local"], "told to start it")
 
 
-@check("the readings of a limited service count its work", ROOT, on="bookworm-root")
+@check("the readings of a limited service count its work", ROOT, long=True)
 def readings():
     run("systemctl set-property --runtime prismd MemoryMax=900M && prismctl sandbox create --cpu 100m --name held")
     inside("python3 -c \"import time; b = b'x' * (150 << 20); time.sleep(300)\" > /dev/null 2>&1 &", "held")
@@ -339,7 +339,7 @@ def hardened(*lines):
         run(f"rm -r {folder}; {again}")
 
 
-@check("doctor names the line of hardening that the service does not work with", ROOT, on="")
+@check("doctor names the line of hardening that the service does not work with", ROOT, long=True)
 def too_hard():
     for line in ("ProcSubset=pid", "RestrictSUIDSGID=yes", "ProtectHostname=yes", "RestrictNamespaces=yes"):
         with hardened(line):
@@ -347,7 +347,7 @@ def too_hard():
         assert line.split("=")[0] in said, said
 
 
-@check("sandboxes run under the hardening that the guide allows", ROOT and SANDBOXES, on="")
+@check("sandboxes run under the hardening that the guide allows", ROOT and SANDBOXES, long=True)
 def hard_enough():
     switches = "ProtectHome NoNewPrivileges PrivateDevices ProtectClock ProtectKernelTunables ProtectKernelModules ProtectKernelLogs".split()
     with hardened("ProtectSystem=strict", f"ReadWritePaths={DATA}", *(f"{name}=yes" for name in switches)):
@@ -357,7 +357,7 @@ def hard_enough():
         run("prismctl sandbox rm hard")
 
 
-@check("doctor tells that the service lacks the disk of its data", ROOT, on="bullseye-root")
+@check("doctor tells that the service lacks the disk of its data", ROOT, long=True)
 def no_disk():
     mount = "/run/systemd/system/srv-data.mount"
     needs = "/run/systemd/system/prismd.service.d"

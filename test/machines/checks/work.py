@@ -22,7 +22,7 @@ def doctor():
     all_well()
 
 
-@check("doctor is right in a folder of root's, where su leaves an account", ROOT and KERNEL >= (5, 11), on="bookworm-root")
+@check("doctor is right in a folder of root's, where su leaves an account", ROOT and KERNEL >= (5, 11), long=True)
 def in_closed_folder():
     # An account's own closed folder is open to it in its user namespace.
     found = run("cd $(mktemp -d) && su anna -c 'prismctl doctor'")
@@ -35,17 +35,17 @@ def no_sandboxes():
     assert "Linux 5.11" in said, said
 
 
-@check("limits hold in a scope of one's own", SANDBOXES and not ROOT, on="")
+@check("limits hold in a scope of one's own", SANDBOXES and not ROOT, long=True)
 def scope():
     all_well("systemd-run -q --user --scope -p Delegate=yes")
 
 
-@check("limits hold in a service of one's own", SANDBOXES and not ROOT, on="trixie-anna")
+@check("limits hold in a service of one's own", SANDBOXES and not ROOT, long=True)
 def service():
     all_well("systemd-run -q --user --pipe --wait -p Delegate=yes")
 
 
-@check("limits hold in a service that the system runs as an account", ROOT and KERNEL >= (5, 11), on="trixie-root")
+@check("limits hold in a service that the system runs as an account", ROOT and KERNEL >= (5, 11), long=True)
 def service_of_system():
     # All that it may write is its own group, which hands nothing down while a process is in it.
     all_well("systemd-run -q --pipe --wait --uid=anna -p Delegate=yes")
@@ -60,13 +60,13 @@ def hello():
     same(len(told), 0 if SANDBOXES else 1, f"lines that say it, of {said!r}")
 
 
-@check("a task that is refused a process is told of the account's limit", not ROOT, on="bookworm-anna")
+@check("a task that is refused a process is told of the account's limit", not ROOT, long=True)
 def processes():
     said = run("ulimit -u 400; prismctl run --local -- sh -c 'echo Cannot fork >&2; exit 2'", status=1)
     assert "limited to 400 processes" in " ".join(said.split()), said
 
 
-@check("a job runs here once `prismd dev` has ended, and says so", not ROOT, on="bullseye-anna")
+@check("a job runs here once `prismd dev` has ended, and says so", not ROOT, long=True)
 def alone():
     # What an ended one leaves: a current context at which nobody answers.
     run("prismctl context add dev --api http://127.0.0.1:9")
@@ -74,26 +74,26 @@ def alone():
     assert "running locally instead" in said, said
 
 
-@check("root's task is told why it cannot write in a volume in memory", KERNEL < (6, 3) and ROOT, on="bookworm-root")
+@check("root's task is told why it cannot write in a volume in memory", KERNEL < (6, 3) and ROOT, long=True)
 def volume():
     said = run("prismctl run --local --volume $(mktemp -d -p /dev/shm):/data -o json -- touch /data/file", status=1)
     assert "mount it read-only" in said, said
 
 
-@check("a mount beneath root's volume that maps no ids takes nothing from the rest", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
+@check("a mount beneath root's volume that maps no ids takes nothing from the rest", (5, 12) <= KERNEL < (6, 3) and ROOT, long=True)
 def mount_beneath():
     run("mkdir -p project/cache; mkdir -m 700 project/own; touch project/own/file; mount -t tmpfs cache project/cache; touch project/cache/kept")
     run("prismctl run --local --volume project:ro -- ls project/own/file project/cache/kept")
     run("mount -o remount,ro project/cache; prismctl run --local --volume project -- cp project/cache/kept project; ended=$?; umount project/cache; exit $ended")
 
 
-@check("an automount beneath a volume is mounted for a task", ROOT and KERNEL >= (5, 12), on="")
+@check("an automount beneath a volume is mounted for a task", ROOT and KERNEL >= (5, 12), long=True)
 def automount():
     run("mkdir -p /srv/real /mnt/nas/data; touch /srv/real/file; echo '/srv/real /mnt/nas/data none bind,noauto,x-systemd.automount 0 0' >> /etc/fstab")
     run("systemctl daemon-reload; systemctl start mnt-nas-data.automount; prismctl run --local --volume /mnt/nas:ro -- ls nas/data/file")
 
 
-@check("huge pages are not offered as memory", ROOT, on="")
+@check("huge pages are not offered as memory", ROOT, long=True)
 def huge_pages():
     # Outside of the login, whose own limit is lower.
     doctor = "systemd-run --quiet --scope prismctl doctor"
@@ -104,33 +104,33 @@ def huge_pages():
     assert before != after, before
 
 
-@check("root's task writes in a volume where its own files are given to it, as on 5.12 to 5.18", (5, 12) <= KERNEL < (6, 3) and ROOT, on="bookworm-root")
+@check("root's task writes in a volume where its own files are given to it, as on 5.12 to 5.18", (5, 12) <= KERNEL < (6, 3) and ROOT, long=True)
 def given():
     # This kernel maps no ids on a tmpfs.
     run("mkdir out; export XDG_STATE_HOME=$(mktemp -d -p /dev/shm); prismctl run --local --volume out -- touch out/file; rm -r $XDG_STATE_HOME")
     same(run("stat -c %u out/file"), "0\n", "its owner")
 
 
-@check("root's task is refused a volume that it could not read", KERNEL < (5, 12) and ROOT, on="bullseye-root")
+@check("root's task is refused a volume that it could not read", KERNEL < (5, 12) and ROOT, long=True)
 def closed():
     said = run("mkdir -m 750 closed; prismctl run --local --retries 0 --volume closed:ro -o json -- ls", status=1)
     assert "world-readable" in said, said
 
 
-@check("doctor names a kind of namespace that the machine forbids", ROOT and KERNEL < (5, 11), on="bullseye-root")
+@check("doctor names a kind of namespace that the machine forbids", ROOT and KERNEL < (5, 11), long=True)
 def no_networks():
     said = run("was=$(sysctl -n user.max_net_namespaces); sysctl user.max_net_namespaces=0; prismctl doctor; sysctl user.max_net_namespaces=$was")
     assert "user.max_net_namespaces=15000" in said and "overlay module" not in said and "No space" not in said, said
 
 
-@check("root's task is told why it cannot use the folder of an account with a large id", ROOT and KERNEL >= (5, 12), on="trixie-root")
+@check("root's task is told why it cannot use the folder of an account with a large id", ROOT and KERNEL >= (5, 12), long=True)
 def large_id():
     run("install -d -o 1234567 large")
     said = run("prismctl run --local --volume large:/data -o json -- touch /data/file", status=1)
     assert "belongs to ID 1234567" in said, said
 
 
-@check("a task above its memory is killed though the kernel may not kill who started it", ROOT, on="bullseye-root")
+@check("a task above its memory is killed though the kernel may not kill who started it", ROOT, long=True)
 def unkillable():
     task = "python3 -c 'bytes([1]) * (200 << 20)'"
     said = run(f"echo -1000 > /proc/self/oom_score_adj; prismctl run --local --memory 64Mi --time-limit 3m -- {task}", status=1)
@@ -144,7 +144,7 @@ prismctl run --local - > /dev/null; prismctl secret rm --local key; cat prism-ou
 rm -r prism-outputs $XDG_CONFIG_HOME"""
 
 
-@check("a project has its tools, secret, volume and network, and its files come back", SANDBOXES)
+@check("a project has its tools, secret, volume and network, and its files come back", SANDBOXES, long=True)
 def project():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
@@ -161,7 +161,7 @@ def project():
         same(listener.accept()[0].recv(9), b"hello\n", "what came through the network")
 
 
-@check("a sweep of real digits names the best beam", on="")
+@check("a sweep of real digits names the best beam", long=True)
 def digits():
     run("prismctl example digits")
     shorter("digits/sweep.yaml")

@@ -35,6 +35,10 @@ pub fn programs(repo: &Repo, profile: Profile, home: &Path) -> Result<PathBuf> {
         let mut command = repo.cargo();
         command.args(["rustc", profile.flag(), "--quiet", "--bin", name, "--"]);
         command.args(flags.iter().flat_map(|flag| ["-C", flag]));
+        if profile == Profile::Dev {
+            // Symbols are a third of an unoptimised binary, and the test VM unpacks slowly.
+            command.arg("-Cstrip=symbols");
+        }
         made = made.and_then(|()| {
             run(&mut command)?;
             fs::copy(

@@ -58,18 +58,20 @@ pub fn doc(session: &Session<'_>) -> Result<Outcome> {
     session.check(&mut command)
 }
 
-/// Checks the invariants on many seeds, then checks that the simulation finds each planted bug.
+/// Checks the invariants on many seeds. The long tier also checks that the simulation finds each planted bug.
 pub fn sim(session: &Session<'_>) -> Result<Outcome> {
     let program = session.built()?.binaries.join("prism-sim");
-    let seeds = if session.options.long { "2000" } else { "200" };
-    let runs: [&[&str]; 4] = [
-        &["--seeds", seeds],
-        &["--bugs"],
-        &["--year", "--seeds", seeds],
-        &["--year", "--bugs"],
-    ];
-    runs.into_iter().try_fold(Outcome::empty(), |sum, args| {
-        Ok(sum.and(session.check(Command::new(&program).args(args))?))
+    let runs: &[&str] = match session.options.long {
+        true => &[
+            "--seeds 2000",
+            "--bugs",
+            "--year --seeds 2000",
+            "--year --bugs",
+        ],
+        false => &["--seeds 100", "--year --seeds 50"],
+    };
+    runs.iter().try_fold(Outcome::empty(), |sum, args| {
+        Ok(sum.and(session.check(Command::new(&program).args(args.split(' ')))?))
     })
 }
 

@@ -78,7 +78,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "sim",
-        about: "the simulated control plane, and bugs planted in it",
+        about: "the simulated control plane; with --long also bugs planted in it",
         phase: Phase::Serial,
         long_only: false,
         skip_reason: |_| None,

@@ -26,7 +26,7 @@ const TOOLS: &[&str] = &[
     "ssh-keygen",
 ];
 /// Longest time of one machine: its disk, its boot and its checks.
-const LIMIT: Duration = Duration::from_secs(1_800);
+const LIMIT: Duration = Duration::from_secs(3_600);
 
 /// Makes the package that the machines install. Before anything else runs: it links the programs once more, in their place.
 pub fn package(session: &Session<'_>) -> Result<Outcome> {

@@ -35,7 +35,8 @@ fn a_closed_window_hangs_up() {
     with_box(
         r#"
 python3 -c '
-import os, pty, select, time
+import os, pty, select, signal, time
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup may have started the tests
 pid, window = pty.fork()
 if pid == 0: os.execlp("prismctl", *"prismctl sandbox exec -it box -- sh -c".split(), "read x; echo up; sleep 600; true")
 said = b""

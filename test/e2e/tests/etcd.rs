@@ -413,7 +413,11 @@ fn keeps_what_it_had(at: &str) {
     own.stop();
     let said = own.try_start(&["--store=etcd", at], &[]);
     let said = said.expect_err("the other store");
-    says(&said, "PRISM-D005", &["stores its state locally", "restore"]);
+    says(
+        &said,
+        "PRISM-D005",
+        &["stores its state locally", "restore"],
+    );
     own.restart();
     own.stop();
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use prism_api::{JobView, SandboxCreate};
 use prism_client::Client;
-use prism_node::{Node, NodeConfig};
+use prism_daemon::{Node, NodeConfig};
 use prism_types::{Bytes, JobState, MilliCpu, Resources};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -39,7 +39,7 @@ impl Bed {
         config.capacity = capacity;
         // What else this machine does must not stop the bench.
         config.pressure_threshold = 0.97;
-        let node = prism_node::start(config).await?;
+        let node = prism_daemon::start(config).await?;
         node.ready().await;
         let client = Client::new(
             &format!("http://{}", node.api),

@@ -162,7 +162,7 @@ impl Plane {
 async fn sessions(control: Control, mut worker: Worker, stop: CancellationToken) {
     let service = worker.service();
     while !stop.is_cancelled() {
-        let (control_end, worker_end) = prism_link::pair();
+        let (control_end, worker_end) = prism_protocol::pair();
         let (control, service) = (control.clone(), service.clone());
         let other = tokio::spawn(async move {
             if let Err(e) = control.serve_worker(control_end, service).await {

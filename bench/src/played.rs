@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_api::MemberRole;
-use prism_identity::{JoinToken, Key};
-use prism_link::{Hello, NodeFacts, NodeService, Readings, ToControl, WorkerEnd, pair};
-use prism_members::{Joining, Membership, dial_session, join};
+use prism_cluster::{Joining, Membership, dial_session, join};
+use prism_pki::{JoinToken, Key};
+use prism_protocol::{Hello, NodeFacts, NodeService, Readings, ToControl, WorkerEnd, pair};
 use prism_runtime::Runtime;
 use prism_runtime_kit::{NoFiles, Noop};
+use prism_transport::carry_worker;
 use prism_types::{Bytes, MilliCpu, NodeId, Resources};
-use prism_wire::carry_worker;
 use prism_worker::Worker;
 
 use crate::servers::Server;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use prism_cli::context::{self, Context, ContextError};
-use prism_node::{Credentials, Node};
+use prism_daemon::{Credentials, Node};
 use prism_types::Name;
 use tokio::sync::watch;
 

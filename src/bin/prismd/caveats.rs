@@ -1,6 +1,6 @@
 //! The last lines of the startup banner: this node's limitations, and what happens to its work when it stops.
 
-use prism_node::PlainInstead;
+use prism_daemon::PlainInstead;
 
 use crate::settings::{Mode, Settings};
 

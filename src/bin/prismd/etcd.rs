@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use prism_node::{EtcdConfig, EtcdLogin, EtcdTls};
+use prism_daemon::{EtcdConfig, EtcdLogin, EtcdTls};
 use serde::Deserialize;
 
 use crate::help;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use prism_node::VaultConfig;
+use prism_daemon::VaultConfig;
 use serde::Deserialize;
 
 use crate::help;

@@ -1,6 +1,6 @@
 //! Retention settings: `--keep`, and `keep_jobs` and `keep_size` in the configuration file.
 
-use prism_node::Retention;
+use prism_daemon::Retention;
 use prism_types::Bytes;
 use serde::Deserialize;
 

@@ -29,7 +29,7 @@ mod timeouts;
 use args::Args;
 use caveats::caveats;
 use clap::CommandFactory;
-use prism_node::{NodeConfig, NodeError};
+use prism_daemon::{NodeConfig, NodeError};
 use prism_types::{Fault, Reason};
 use settings::{Mode, Settings};
 use signals::End;
@@ -137,7 +137,7 @@ fn without_server(args: &Args) -> Option<ExitCode> {
         return Some(match asked {
             Ok((data, yes)) => {
                 let code = Fault::DataInUse.as_code();
-                match prism_node::is_running(&data)
+                match prism_daemon::is_running(&data)
                     .then(|| places::taken(code, &data))
                     .flatten()
                 {
@@ -277,7 +277,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         }
         Mode::Worker => return work(config, settings).await,
     };
-    let mut node = prism_node::start(config).await.inspect_err(|e| {
+    let mut node = prism_daemon::start(config).await.inspect_err(|e| {
         if let NodeError::TakenOut(_) = e {
             end::after_removal(&settings.data_dir);
         }
@@ -321,7 +321,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         tracing::warn!(error = %e, "cannot restore the previous prismctl context");
     }
     if let Some(Err(e)) = failed {
-        if let prism_node::ControlError::TakenOut(_) = e {
+        if let prism_daemon::ControlError::TakenOut(_) = e {
             node.stop().await;
         }
         return Err(leader_stopped(e, settings.etcd.is_some()));
@@ -332,8 +332,8 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
 }
 
 /// Why a server ends that could not go on.
-fn leader_stopped(e: prism_node::ControlError, on_etcd: bool) -> Failed {
-    if let prism_node::ControlError::TakenOut(_) = &e {
+fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> Failed {
+    if let prism_daemon::ControlError::TakenOut(_) = &e {
         return NodeError::Control(e).into();
     }
     let cause = std::error::Error::source(&e)
@@ -355,7 +355,7 @@ fn leader_stopped(e: prism_node::ControlError, on_etcd: bool) -> Failed {
 
 /// The life of a node that runs work for a server.
 async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
-    let node = prism_node::start_worker(config, settings.join.clone()).await?;
+    let node = prism_daemon::start_worker(config, settings.join.clone()).await?;
     let mut end = End::listen(false);
     // A package starts a server first, and the machine is made a worker later.
     if let Ok(token) =

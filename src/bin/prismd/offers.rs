@@ -4,7 +4,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
 use prism_content::{Bucket, Registries};
-use prism_node::Offers;
+use prism_daemon::Offers;
 use prism_types::{Bytes, Name};
 
 use crate::help;

@@ -115,8 +115,8 @@ pub(crate) fn unread_settings(args: &Args) -> Option<String> {
 /// Warns where a server of its own starts beside the data of a worker, as when the settings or variables that made it one are lost.
 pub(crate) fn note_worker_beside(data: &Path) {
     let worker = data.with_file_name("worker");
-    if !prism_node::is_running(&worker)
-        && prism_node::started_as(&worker) == Some(prism_node::StartedAs::Worker)
+    if !prism_daemon::is_running(&worker)
+        && prism_daemon::started_as(&worker) == Some(prism_daemon::StartedAs::Worker)
     {
         tracing::warn!(
             "starting as the server of a separate cluster, although {} belongs to a worker of another cluster; to resume that worker, set role = \"worker\" in the configuration file or PRISM_ROLE=worker; otherwise remove that directory",
@@ -135,7 +135,7 @@ pub(crate) fn note_service(data: &Path) {
     let before = link.read_link().ok();
     if is_usual.iter().any(|usual| usual == data) {
         // As long as work is left there, `prismd end` has to find it.
-        if before.is_some_and(|there| !prism_node::still_runs(&there)) {
+        if before.is_some_and(|there| !prism_daemon::still_runs(&there)) {
             let _then_it_misleads = std::fs::remove_file(&link);
         }
         return;

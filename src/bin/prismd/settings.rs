@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use prism_node::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles, VaultConfig};
+use prism_daemon::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles, VaultConfig};
 use prism_types::{Labels, Name, nearest};
 use serde::Deserialize;
 
@@ -58,13 +58,13 @@ impl Args {
             None => data_dir(None, Mode::Worker).ok().filter(|_| worker),
             named => Some(data_dir(named, Mode::Worker)?),
         };
-        let was = data.as_deref().and_then(prism_node::started_as);
+        let was = data.as_deref().and_then(prism_daemon::started_as);
         let begins = self.command.is_some() || bootstrap;
         // A founder is replaced by a machine with the same settings, and a token of the cluster that is there by now.
         let token_file = self.token_file.as_ref().or(file.token_file.as_ref());
         let has_join_token = || {
             token_file.is_some_and(|path| {
-                path.is_file() && matches!(token::<prism_node::JoinToken>(path), Ok(Some(_)))
+                path.is_file() && matches!(token::<prism_daemon::JoinToken>(path), Ok(Some(_)))
             })
         };
         let expected = self
@@ -92,7 +92,7 @@ impl Args {
         };
         let founds = || {
             let data = data_dir(self.data_dir.clone().or(file.data_dir.clone()), mode);
-            data.is_ok_and(|data| prism_node::started_as(&data).is_none())
+            data.is_ok_and(|data| prism_daemon::started_as(&data).is_none())
         };
         if mode == Mode::Bootstrap && join.is_none() && has_join_token() && founds() {
             return Err("these settings would create a new cluster, but --token-file contains a join token for an existing one; to join it, set --join (PRISM_JOIN), plus --role=worker (PRISM_ROLE) for a worker".to_owned());
@@ -261,7 +261,7 @@ pub(crate) struct Settings {
     pub(crate) strict_join: bool,
     pub(crate) remove_gone_after: Option<Duration>,
     pub(crate) forget_workers_after: Option<Duration>,
-    pub(crate) retention: prism_node::Retention,
+    pub(crate) retention: prism_daemon::Retention,
     pub(crate) announce_mdns: bool,
     pub(crate) expect: Option<ExpectConfig>,
     pub(crate) name: Option<Name>,
@@ -271,9 +271,9 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
-    pub(crate) cors_origins: Vec<prism_node::CorsOrigin>,
-    pub(crate) offers: prism_node::Offers,
-    pub(crate) timeouts: prism_node::ClusterTimeouts,
+    pub(crate) cors_origins: Vec<prism_daemon::CorsOrigin>,
+    pub(crate) offers: prism_daemon::Offers,
+    pub(crate) timeouts: prism_daemon::ClusterTimeouts,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
     pub(crate) log_json: bool,
@@ -355,7 +355,7 @@ impl Settings {
     }
 }
 
-fn origins(given: &[String]) -> Result<Vec<prism_node::CorsOrigin>, String> {
+fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {
     let said = given.iter().filter(|text| !text.trim().is_empty());
     said.map(|text| text.parse().map_err(|why| format!("--cors-origins: {why}")))
         .collect()

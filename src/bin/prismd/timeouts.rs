@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use prism_node::ClusterTimeouts;
+use prism_daemon::ClusterTimeouts;
 use prism_types::{LEASE, Millis};
 
 use crate::help;

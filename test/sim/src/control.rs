@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use prism_link::ToWorker;
+use prism_protocol::ToWorker;
 use prism_scheduler::NodeView;
 use prism_state::{
     Action, Change, Command, IdempotencyKey, Proposal, Reply, State, Submission, encode_batch,

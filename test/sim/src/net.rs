@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use prism_link::{ToControl, ToWorker};
+use prism_protocol::{ToControl, ToWorker};
 
 use crate::rng::Rng;
 use crate::setup::Setup;
@@ -11,9 +11,9 @@ use crate::sim::{Addr, Event, Msg, Sim};
 
 /// A cut link is looked at again after so long, milliseconds: what TCP would send again.
 const AGAIN: u64 = 250;
-/// An end that hears nothing for so long ends its session (`SILENCE` in `crates/plane/wire/src/read.rs`).
+/// An end that hears nothing for so long ends its session (`SILENCE` in `crates/plane/transport/src/read.rs`).
 pub const SILENCE: u64 = 15_000;
-/// How often an end shows a sign of life (`SIGN` in `crates/plane/wire/src/carry.rs`).
+/// How often an end shows a sign of life (`SIGN` in `crates/plane/transport/src/carry.rs`).
 pub const SIGN: u64 = 5_000;
 
 /// How well messages travel.

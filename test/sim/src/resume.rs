@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_link::resume::{Compared, Comparison, Holdings, Item, Phase, Summary, compare};
-use prism_link::{Hello, Holding, StopWhy, ToControl, ToWorker};
+use prism_protocol::resume::{Compared, Comparison, Holdings, Item, Phase, Summary, compare};
+use prism_protocol::{Hello, Holding, StopWhy, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, NodeFacts, Registration, State, TaskResult};
 use prism_types::{JobId, NodeId, RunReport, StopCause, TaskRef, TimeMs};
 

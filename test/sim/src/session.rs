@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_link::{AssignedTask, JobBundle, StopWhy, ToControl, ToWorker};
+use prism_protocol::{AssignedTask, JobBundle, StopWhy, ToControl, ToWorker};
 use prism_scheduler::NodeView;
 use prism_state::{Action, Command, Reply, TaskResult};
 use prism_types::{
@@ -374,7 +374,7 @@ impl Control {
     }
 }
 
-fn task_result(o: prism_link::TaskOutcome) -> TaskResult {
+fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
     TaskResult {
         task: o.task,
         report: o.report,

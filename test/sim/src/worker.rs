@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_link::resume::{Holdings, Told};
-use prism_link::{Hello, Holding, NodeFacts, Resume, StopWhy, TaskOutcome, ToControl, ToWorker};
+use prism_protocol::resume::{Holdings, Told};
+use prism_protocol::{
+    Hello, Holding, NodeFacts, Resume, StopWhy, TaskOutcome, ToControl, ToWorker,
+};
 use prism_spec::JobSpec;
 use prism_types::{
     JobId, LEASE_KILL, Labels, Millis, NodeId, Resources, RunReport, StopCause, TaskRef, TimeMs,

@@ -58,7 +58,7 @@ impl TestRun {
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
             ("prism-e2e", "attachments" | "capture" | "lan" | "single_instance" | "tls")
-            | ("prism-membership", "mdns") => Suite::Networks,
+            | ("prism-gossip", "mdns") => Suite::Networks,
             (
                 "prism-e2e",
                 "cluster_example" | "cohort" | "gossip" | "ipv6" | "members" | "operations"

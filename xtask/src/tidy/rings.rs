@@ -15,7 +15,7 @@ const RINGS: &[&str] = &[
 ];
 
 /// Who may use whom within a ring. An engine uses only `prism-sys`, the HTTP client and the failpoints of its ring, and wiring is left to
-/// `prism-node`.
+/// `prism-daemon`.
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-spec", &["prism-types"]),
     ("prism-state", &["prism-types", "prism-spec"]),
@@ -29,21 +29,21 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-content", &["prism-http"]),
     ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
-    ("prism-gateway", &["prism-control", "prism-identity"]),
+    ("prism-gateway", &["prism-control", "prism-pki"]),
     (
-        "prism-members",
-        &["prism-control", "prism-identity", "prism-wire"],
+        "prism-cluster",
+        &["prism-control", "prism-pki", "prism-transport"],
     ),
     (
-        "prism-node",
+        "prism-daemon",
         &[
             "prism-control",
             "prism-worker",
             "prism-gateway",
-            "prism-identity",
-            "prism-members",
-            "prism-membership",
-            "prism-wire",
+            "prism-pki",
+            "prism-cluster",
+            "prism-gossip",
+            "prism-transport",
         ],
     ),
     ("prism-cli", &["prism-client"]),
@@ -58,7 +58,12 @@ const NEVER: &[(&str, &[&str], &str)] = &[
     ),
     (
         "crates/engine/",
-        &["prism-state", "prism-scheduler", "prism-link", "prism-api"],
+        &[
+            "prism-state",
+            "prism-scheduler",
+            "prism-protocol",
+            "prism-api",
+        ],
         "an engine knows neither decisions nor the wire",
     ),
     (
@@ -105,7 +110,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
             "prism-control",
             "prism-worker",
             "prism-gateway",
-            "prism-node",
+            "prism-daemon",
         ],
         "a client knows only the wire",
     ),

@@ -49,7 +49,7 @@ const fn c(name: &'static str, step: &'static str) -> Point {
 /// All of them, by process and file.
 #[rustfmt::skip]
 pub const POINTS: &[Point] = &[
-    // crates/plane/node
+    // crates/plane/daemon
     d("node.dir.before_make", "the data directory is created"),
     d("node.dir.after_make", "the data directory is created"),
     d("node.identity.before_write", "the identity is written to a temporary path"),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use prism_link::{AssignedTask, JobBundle, StopWhy, ToWorker};
+use prism_protocol::{AssignedTask, JobBundle, StopWhy, ToWorker};
 use prism_spec::{FileSpec, JobSpec, Work};
 use prism_state::{Action, State, blob_key, decode_blob};
 use prism_types::{Id, JobId, NodeId, Reason, SandboxId, TaskRef};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use prism_link::{NodeFacts, NodeService, Readings};
+use prism_protocol::{NodeFacts, NodeService, Readings};
 use prism_scheduler::{Config, Explanation, explain_job, explain_sandbox};
 use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, Sight, State};
 use prism_store::{BoxFuture, Store};

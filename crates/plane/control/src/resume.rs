@@ -1,12 +1,12 @@
 //! Reconciles a worker's tasks and sandboxes with the cluster state when its session starts. The
 //! worker sends either a full list or a summary, in which case only the differences are exchanged
-//! ([`prism_link::resume`]).
+//! ([`prism_protocol::resume`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use prism_link::resume::{Compared, Item, Phase, Summary, compare};
-use prism_link::{ControlEnd, Hello, Holding, SandboxStatus, ToControl, ToWorker};
+use prism_protocol::resume::{Compared, Item, Phase, Summary, compare};
+use prism_protocol::{ControlEnd, Hello, Holding, SandboxStatus, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, State, TaskResult};
 use prism_types::{
     JobId, NodeId, Reason, Rejection, RunReport, SandboxId, SandboxState, StopCause, TaskRef,
@@ -382,7 +382,7 @@ impl Control {
         let stop = desired.runs().filter(|(_, t)| t.stop.is_some());
         let tasks: Vec<TaskRef> = stop.map(|(task, _)| task).collect();
         if !tasks.is_empty() {
-            let why = prism_link::StopWhy::Cancelled;
+            let why = prism_protocol::StopWhy::Cancelled;
             self.tell(node, ToWorker::Stop { tasks, why });
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_link::{DataCall, Opaque};
+use prism_protocol::{DataCall, Opaque};
 use prism_secrets::{SealingKey, key_id};
 use prism_state::State;
 use prism_types::{Id, JobId, Name, NodeId, Reason, Rejection, SandboxId};

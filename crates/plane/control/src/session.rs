@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_link::resume::Summary;
-use prism_link::{ControlEnd, Hello, NodeService, SandboxStatus, ToControl, ToWorker};
+use prism_protocol::resume::Summary;
+use prism_protocol::{ControlEnd, Hello, NodeService, SandboxStatus, ToControl, ToWorker};
 use prism_scheduler::{JOBS_MAX, NodeView};
 use prism_state::{Command, Metric, Registration, Reply, TaskResult};
 use prism_store::BoxFuture;
@@ -364,7 +364,7 @@ impl Control {
         Ok(Some((tasks, answer)))
     }
 
-    async fn heartbeat(&self, node: NodeId, readings: prism_link::Readings, credits: u32) {
+    async fn heartbeat(&self, node: NodeId, readings: prism_protocol::Readings, credits: u32) {
         let now = self.steady();
         let wake = {
             let mut sessions = self.sessions();
@@ -432,7 +432,7 @@ impl Control {
     }
 
     /// Folds outcomes into a node's reliability: what the node did wrong, not what the task did.
-    fn judge(&self, node: NodeId, outcomes: &[prism_link::TaskOutcome]) {
+    fn judge(&self, node: NodeId, outcomes: &[prism_protocol::TaskOutcome]) {
         if let Some(session) = self.sessions().get_mut(&node) {
             for o in outcomes {
                 let good = match o.report.cause {
@@ -445,7 +445,7 @@ impl Control {
     }
 }
 
-fn task_result(o: prism_link::TaskOutcome) -> TaskResult {
+fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
     TaskResult {
         task: o.task,
         report: o.report,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_link::{NodeError, NodeService, Snapshot, SnapshotCall};
+use prism_protocol::{NodeError, NodeService, Snapshot, SnapshotCall};
 use prism_state::{Command, NamespaceRecord, RemovedKind, RemovedRecord, State};
 use prism_types::{Millis, Name, NodeId, NodeState, Reason, Rejection, TimeMs};
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use prism_link::{ContentQuery, DataAnswer, DataCall, NodeService, ToWorker, Want};
+use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeService, ToWorker, Want};
 use prism_types::NodeId;
 
 use crate::Control;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaIssue, CaIssued, CaRotate, RotationView};
-use prism_identity::{Pin, pem_of, pins_in, request_in, requested};
+use prism_pki::{Pin, pem_of, pins_in, request_in, requested};
 use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
@@ -93,7 +93,7 @@ pub(crate) async fn issue(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         return Err(Refusal::invalid(what).detail("field", "expires_in"));
     }
     let expires = app.control.now().after(length);
-    let wrong = |why: prism_identity::IdentityError| {
+    let wrong = |why: prism_pki::IdentityError| {
         Refusal::invalid(why.to_string()).detail("field", "request")
     };
     let request = request_in(body.request.as_bytes()).map_err(wrong)?;

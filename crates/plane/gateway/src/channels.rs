@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_api::{ChannelOpen, ChannelTaken, ChannelView, Op, Route};
-use prism_link::{ChannelAnswer, ChannelCall, NodeError};
+use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason, Rejection};
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use prism_control::Control;
-use prism_identity::Shown;
+use prism_pki::Shown;
 use prism_state::{State, TokenRecord, Whom};
 use prism_types::{NodeId, TokenId};
 

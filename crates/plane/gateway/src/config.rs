@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_identity::{Pin, pins_in};
+use prism_pki::{Pin, pins_in};
 
 use crate::certificates::Authority;
 use crate::gossip_keys::Gossip;

@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ContentsOffer, MissingContent, Page};
-use prism_link::{DataAnswer, DataCall, NodeError, Opaque};
+use prism_protocol::{DataAnswer, DataCall, NodeError, Opaque};
 use prism_spec::JobSpec;
 use prism_types::{JobId, Reason, Rejection};
 

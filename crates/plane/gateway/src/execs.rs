@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
 use prism_api::{ErrorBody, ExecBody, ExecEvent, ExecView, SignalBody, Stream, TtySize};
-use prism_link::{ExecRequest, LogOf, NodeError, NodeService};
+use prism_protocol::{ExecRequest, LogOf, NodeError, NodeService};
 use prism_state::{Command, Subject};
 use prism_types::{Outcome, Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
 
@@ -137,7 +137,7 @@ async fn begin(
     ask: &Ask,
     key: Option<&prism_state::IdempotencyKey>,
     request: ExecRequest,
-) -> Answered<(Place, prism_link::ExecInfo)> {
+) -> Answered<(Place, prism_protocol::ExecInfo)> {
     let is_repeat = crate::idempotency::is_repeat(app, ask).await?;
     let (place, is_repeat) = match place(app, ask, is_repeat).await {
         Err(why) if !why.rejection.retryable => {
@@ -184,7 +184,7 @@ async fn begin(
 }
 
 /// The exec that is remembered under a key, whichever sandbox has the name now.
-async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_link::ExecInfo)> {
+async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_protocol::ExecInfo)> {
     let (sandbox, exec) = serde_json::from_slice(remembered)
         .map_err(|why| Refusal::new(Reason::Internal, why.to_string()))?;
     let place = crate::sandboxes::place_of(app, sandbox, true).await?;
@@ -448,7 +448,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     // The node forgets the oldest, so a place in its list would move.
     let from = after.map_or(0, |after| {
         let (started, id) = after.split_once('.').unwrap_or_default();
-        let is_earlier = |info: &&prism_link::ExecInfo| {
+        let is_earlier = |info: &&prism_protocol::ExecInfo| {
             info.started
                 .is_some_and(|at| at.0 < started.parse().unwrap_or(0))
         };

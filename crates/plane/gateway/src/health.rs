@@ -169,7 +169,7 @@ async fn nodes(app: &Arc<App>, text: &mut Text) {
         .filter_map(|(id, name, _)| Some((name, app.control.readings(*id)?.readings)))
         .collect();
     let mut gauge =
-        |name: &str, help: &str, value: &dyn Fn(&prism_link::Readings) -> Option<f64>| {
+        |name: &str, help: &str, value: &dyn Fn(&prism_protocol::Readings) -> Option<f64>| {
             text.head(name, "gauge", help);
             for (node, readings) in &live {
                 if let Some(value) = value(readings) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
-use prism_link::NodeService;
+use prism_protocol::NodeService;
 use prism_state::{NodeRecord, Subject};
 use prism_types::{MessageMarker, Outcome, Reason};
 

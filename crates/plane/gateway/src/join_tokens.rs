@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole};
-use prism_identity::{JoinSecret, JoinToken, Pin};
+use prism_pki::{JoinSecret, JoinToken, Pin};
 use prism_state::{Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
@@ -66,7 +66,7 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         .collect();
     let from =
         from.map_err(|why| Refusal::invalid(format!("from: {why}")).detail("field", "from"))?;
-    let internal = |why: prism_identity::IdentityError| {
+    let internal = |why: prism_pki::IdentityError| {
         Refusal::new(
             Reason::Internal,
             format!("cannot create the join token: {why}"),

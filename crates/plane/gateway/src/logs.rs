@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 pub(crate) use locate::error_of;
 use locate::{Holder, ran};
-use prism_link::{Chunk, LogOf, Stream};
+use prism_protocol::{Chunk, LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
 

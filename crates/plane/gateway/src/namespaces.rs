@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageView};
 use prism_control::{Located, room_for_jobs, snapshot_namespace};
-use prism_link::SnapshotCall;
+use prism_protocol::SnapshotCall;
 use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, Sight, State};
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 

@@ -9,7 +9,7 @@ use prism_api::{
     NodeView, Op,
 };
 use prism_control::Control;
-use prism_link::{NodeFacts, Readings};
+use prism_protocol::{NodeFacts, Readings};
 use prism_state::{Command, IdempotencyKey, Node, Phase, State, answered};
 use prism_types::{Millis, NodeState, Reason, parse_duration};
 

@@ -1,7 +1,7 @@
 //! Converts a node's run reports, execs and file entries to API types.
 
 use prism_api::{ExecView, ExitView, FileEntryView, FileType, Stream};
-use prism_link::{ExecInfo, FileEntry, FileKind};
+use prism_protocol::{ExecInfo, FileEntry, FileKind};
 use prism_types::{ExitStatus, RunReport};
 
 use crate::jobs::some;
@@ -52,9 +52,9 @@ pub(crate) fn file(entry: FileEntry) -> FileEntryView {
     }
 }
 
-pub(crate) fn link_stream(stream: Stream) -> prism_link::Stream {
+pub(crate) fn link_stream(stream: Stream) -> prism_protocol::Stream {
     match stream {
-        Stream::Stdout => prism_link::Stream::Stdout,
-        Stream::Stderr => prism_link::Stream::Stderr,
+        Stream::Stdout => prism_protocol::Stream::Stdout,
+        Stream::Stderr => prism_protocol::Stream::Stderr,
     }
 }

@@ -6,7 +6,7 @@ use axum::http::Response;
 use axum::http::{HeaderValue, StatusCode, header};
 use prism_api::{OutputFile, Page, TaskFiles};
 use prism_control::DataNode;
-use prism_link::DataCall;
+use prism_protocol::DataCall;
 use prism_spec::{Manifest, Piece};
 use prism_types::{JobId, Reason, TaskRef, TaskState};
 

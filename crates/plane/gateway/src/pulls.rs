@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::Response;
 use futures::future::join_all;
 use prism_api::{ImagePull, ImageView, PullView};
-use prism_link::{DataAnswer, DataCall, NodeError};
+use prism_protocol::{DataAnswer, DataCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Reason, Rejection};
 

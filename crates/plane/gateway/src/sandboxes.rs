@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 
 use prism_api::{SandboxView, TimeoutBody};
-use prism_link::NodeService;
+use prism_protocol::NodeService;
 use prism_spec::ImageRef;
 use prism_state::{Command, SandboxRecord, State};
 use prism_types::{Reason, SandboxId, SandboxState, parse_duration};

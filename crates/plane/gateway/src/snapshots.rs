@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
 use prism_control::{Located, snapshot_namespace, snapshots_of};
-use prism_link::{NodeService, Snapshot, SnapshotCall};
+use prism_protocol::{NodeService, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{RemovedRecord, SandboxRecord, Sight, State, Subject};
 use prism_types::{Bytes, MessageMarker, Name, NodeId, NodeState, Reason, SandboxState};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_link::{Chunk, LogOf, NodeError, NodeService, Stream};
+use prism_protocol::{Chunk, LogOf, NodeError, NodeService, Stream};
 
 use crate::stream::{Gone, Sink};
 

@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{VolumeCreate, VolumeView};
-use prism_link::DataCall;
+use prism_protocol::DataCall;
 use prism_spec::{Attachments, NamedVolume};
 use prism_state::{State, Subject};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, offer};

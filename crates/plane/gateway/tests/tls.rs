@@ -11,7 +11,7 @@ use std::time::Duration;
 use harness::{Answer, Request, config, http};
 use prism_control::{Control, open};
 use prism_gateway::{Face, Gateway, GatewayConfig, Ground, new_token, serve_tls};
-use prism_identity::{
+use prism_pki::{
     Anchor, ClusterId, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Pin, Role, Root, Trust,
     accept_api, connect_api,
 };

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
-use prism_link::{ChannelAnswer, ChannelCall, NodeError, not_found};
+use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
 use prism_runtime::{Opened, RuntimeError};
 use prism_types::{Endpoint, Reason, Rejection, RunId, SandboxId};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use prism_link::{NodeFacts, Readings};
+use prism_protocol::{NodeFacts, Readings};
 use prism_runtime::{Capability, GROUPS, ON_DISK, Runtime};
 use prism_types::{Bytes, MilliCpu, Resources};
 use rustix::io::Errno;

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prism_faults::point;
-use prism_link::JobBundle;
+use prism_protocol::JobBundle;
 use prism_runtime::InlineFile;
 use prism_spec::{FileSpec, JobSpec, Work};
 use prism_types::{JobId, TimeMs};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use prism_link::AssignedTask;
+use prism_protocol::AssignedTask;
 use prism_runtime::{
     BootMs, HostFiles, Image, InlineFile, Isolation, Launch, Limits, Program, RuntimeError,
     Scratch, Volume,

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use prism_link::{Chunk, Stream};
+use prism_protocol::{Chunk, Stream};
 
 fn prefix(stream: Stream) -> &'static str {
     match stream {

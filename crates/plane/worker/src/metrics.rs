@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use prism_link::{Stream, TaskMetric};
+use prism_protocol::{Stream, TaskMetric};
 use prism_spec::{MetricScanner, SweepWork};
 use prism_types::TaskRef;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use prism_link::{Stream, TaskOutcome};
+use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::Last;
 use prism_types::{
     MessageMarker, NO_MEMORY, RunReport, StopCause, TaskRef, error_in_output, telling_line,

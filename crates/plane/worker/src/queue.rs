@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_link::AssignedTask;
+use prism_protocol::AssignedTask;
 use prism_types::{JobId, Millis, TaskRef};
 
 /// Tasks wanted in the buffer before anything is known of their length.

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use prism_link::{Chunk, Stream};
+use prism_protocol::{Chunk, Stream};
 use prism_types::JobId;
 
 use crate::{Config, logs};

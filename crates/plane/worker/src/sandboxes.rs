@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use prism_link::{ExecInfo, ExecRequest};
+use prism_protocol::{ExecInfo, ExecRequest};
 use prism_spec::SandboxSpec;
 use prism_types::{RunId, RunReport, SandboxId, TimeMs};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
 
-use prism_link::{
+use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind,
     LogOf, NodeError, NodeService, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
@@ -485,7 +485,7 @@ impl NodeService for Service {
         })
     }
 
-    fn data(&self, call: prism_link::DataCall) -> Answer<'_, prism_link::DataAnswer> {
+    fn data(&self, call: prism_protocol::DataCall) -> Answer<'_, prism_protocol::DataAnswer> {
         self.blocking(move |s| data::answer(s, call))
     }
 }

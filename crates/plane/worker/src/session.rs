@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_faults::point;
-use prism_link::resume::Told;
-use prism_link::{BoxFuture, NodeService, ToWorker, WorkerEnd};
+use prism_protocol::resume::Told;
+use prism_protocol::{BoxFuture, NodeService, ToWorker, WorkerEnd};
 use prism_runtime::{EventSink, HostFiles, Observed, RunEvent, Runtime, RuntimeError};
 use prism_spec::JobSpec;
 use prism_types::{JobId, RunId, TaskRef, TimeMs};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use prism_link::{AssignedTask, ControlEnd, JobBundle, ToControl, ToWorker};
+use prism_protocol::{AssignedTask, ControlEnd, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, RunEvent};
 use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::{JobSpec, parse_file, parse_sandbox_wire};
@@ -83,7 +83,7 @@ async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
     let mut worker = opened(&script, dir.path(), 2_000);
-    let (mut control, end) = prism_link::pair();
+    let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
     let session = tokio::spawn(async move { worker.run(end, stop).await });
@@ -146,10 +146,10 @@ async fn nothing_is_said_or_removed_while_the_runtime_does_not_say_what_runs() {
     assert!(!left.exists());
 
     unanswered(1);
-    let (mut control, end) = prism_link::pair();
+    let (mut control, end) = prism_protocol::pair();
     worker.run(end, CancellationToken::new()).await;
     assert!(control.from_worker.recv().await.is_none());
-    let (mut control, end) = prism_link::pair();
+    let (mut control, end) = prism_protocol::pair();
     let session = tokio::spawn(async move { worker.run(end, CancellationToken::new()).await });
     let first = control.from_worker.recv().await;
     assert!(matches!(
@@ -180,7 +180,7 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
     let mut worker = opened(&script, dir.path(), 50);
-    let (mut control, end) = prism_link::pair();
+    let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
     let session = tokio::spawn(async move { worker.run(end, stop).await });
@@ -254,7 +254,7 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
     let mut worker = opened(&script, dir.path(), 2_000);
-    let (mut control, end) = prism_link::pair();
+    let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
     let session = tokio::spawn(async move { worker.run(end, stop).await });

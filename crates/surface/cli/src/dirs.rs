@@ -203,8 +203,8 @@ pub fn named_data() -> Option<PathBuf> {
         // The link outlasts a move back to a usual place while work is left there.
         let is_back = ["server", "worker"]
             .iter()
-            .any(|usual| prism_node::is_running(&base.join(usual)));
-        (!is_back || prism_node::is_running(&data)).then_some(data)
+            .any(|usual| prism_daemon::is_running(&base.join(usual)));
+        (!is_back || prism_daemon::is_running(&data)).then_some(data)
     };
     std::env::var_os("PRISM_DATA_DIR")
         .and_then(|dir| std::path::absolute(dir).ok())

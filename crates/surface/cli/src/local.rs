@@ -23,7 +23,7 @@ pub fn cache_dir() -> Option<PathBuf> {
 ///
 /// # Errors
 /// When a mirror is none.
-pub fn offers() -> Result<prism_node::Offers, Failure> {
+pub fn offers() -> Result<prism_daemon::Offers, Failure> {
     let list = |name| {
         Vec::from_iter(
             std::env::var(name)
@@ -33,7 +33,7 @@ pub fn offers() -> Result<prism_node::Offers, Failure> {
         )
     };
     let (usual, registries) = (
-        prism_node::Offers::default(),
+        prism_daemon::Offers::default(),
         Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
             .map_err(Failure::usage)?,
     );
@@ -42,7 +42,7 @@ pub fn offers() -> Result<prism_node::Offers, Failure> {
         .map(|size| size.parse())
         .transpose()
         .map_err(|e| Failure::usage(format!("PRISM_IMAGE_CACHE: {e}")))?;
-    Ok(prism_node::Offers {
+    Ok(prism_daemon::Offers {
         registries,
         image_cache: size.unwrap_or(usual.image_cache),
         ..usual
@@ -60,7 +60,7 @@ pub async fn with_node(out: &Out, work: impl AsyncFnOnce(&Server) -> Done) -> Do
         .map_err(|e| Failure::file(format!("cannot create {}: {e}", data.display())))?;
     let node = crate::verb::run::embedded::start(
         (data.clone(), 0),
-        prism_node::capacity(&cache),
+        prism_daemon::capacity(&cache),
         None,
         out,
     )

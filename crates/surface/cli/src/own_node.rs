@@ -19,7 +19,7 @@ pub fn node_of_machine() -> Option<String> {
     if let Some(running) = unknown_server() {
         return Some(running);
     }
-    if std::fs::File::open(own.join("token")).is_ok() && !prism_node::is_running(&own) {
+    if std::fs::File::open(own.join("token")).is_ok() && !prism_daemon::is_running(&own) {
         let start = how_to_start("prismd --bootstrap", true);
         return Some(format!(
             "the server with data in {} is stopped: start it, for example with `{start}`",
@@ -38,13 +38,13 @@ fn server_data() -> Option<std::path::PathBuf> {
 
 /// Whether this account's server runs.
 pub fn server_runs() -> bool {
-    server_data().is_some_and(|own| prism_node::is_running(&own) && !is_worker(&own))
+    server_data().is_some_and(|own| prism_daemon::is_running(&own) && !is_worker(&own))
 }
 
 /// How to make this account's server known, if one runs.
 pub fn unknown_server() -> Option<String> {
     let own = server_data()?;
-    if prism_node::is_running(&own)
+    if prism_daemon::is_running(&own)
         && std::fs::File::open(own.join("token")).is_ok()
         && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
     {
@@ -58,7 +58,7 @@ pub fn unknown_server() -> Option<String> {
             command.trim_end()
         ));
     }
-    let is_starting = prism_node::is_running(&own)
+    let is_starting = prism_daemon::is_running(&own)
         && !is_worker(&own)
         && !own.join(crate::context::ADD_CONTEXT).exists();
     is_starting.then(|| {
@@ -111,7 +111,7 @@ pub fn how_to_share_machine() -> Option<&'static str> {
 /// What to do about the server that was at an address. To an account that is the machine's, unless it has one of its own,
 /// whose service takes any port.
 pub fn how_to_start_again(address: &str) -> String {
-    let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_node::is_running(&own);
+    let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_daemon::is_running(&own);
     if crate::context::on_loopback(address).is_some() && server_data().is_some_and(is_worker_now) {
         return "this machine is a worker: run the command on its server, or select a server with --api or --context".to_owned();
     }
@@ -127,5 +127,5 @@ pub fn how_to_start_again(address: &str) -> String {
 }
 
 fn is_worker(data: &std::path::Path) -> bool {
-    prism_node::started_as(data) == Some(prism_node::StartedAs::Worker)
+    prism_daemon::started_as(data) == Some(prism_daemon::StartedAs::Worker)
 }

@@ -13,7 +13,7 @@ use hyper::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
-use prism_identity::{
+use prism_pki::{
     Anchor, NotTrusted, Pin as KeyPin, WrongKey, certificates_in, connect_api, key_in,
 };
 use rustls::ClientConfig;
@@ -176,9 +176,7 @@ impl Service<Uri> for Connector {
                     Err(error) => error,
                 };
                 // A server that has just woken, or whose clock was set, has a new certificate within a second.
-                if let Some(NotTrusted::Expired | NotTrusted::NotYet) =
-                    prism_identity::verdict(&error)
-                {
+                if let Some(NotTrusted::Expired | NotTrusted::NotYet) = prism_pki::verdict(&error) {
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_link::{AssignedTask, JobBundle, ToControl, ToWorker};
+use prism_protocol::{AssignedTask, JobBundle, ToControl, ToWorker};
 use prism_spec::{WireKind, parse_sandbox_wire, parse_wire};
 use prism_state::{Command, Role, State, Submission, decide, decode_event, decode_results};
 use prism_types::{JobId, SandboxId, TaskRef, TimeMs, TokenId};

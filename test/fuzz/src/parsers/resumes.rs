@@ -1,7 +1,7 @@
 //! Fuzz targets for the messages that reconcile state when a session resumes.
 
-use prism_link::Holding;
-use prism_link::resume::{
+use prism_protocol::Holding;
+use prism_protocol::resume::{
     BUCKETS_MAX, Compared, Difference, Holdings, Item, Phase, Sum, Summary, Told, compare,
 };
 use prism_types::{JobId, SandboxId, TaskRef, TimeMs};

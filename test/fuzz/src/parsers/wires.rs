@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_identity::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
-use prism_link::resume::{Difference, Holdings, Told};
-use prism_link::{Hello, Holding, NodeService, Readings, Resume, ToControl, ToWorker, pair};
-use prism_members::Membership;
-use prism_membership::protocol::{Boot, Engine, Sealer, Setup, Timing, open};
-use prism_membership::{GossipKey, KeyRing, Tags, Who};
+use prism_cluster::Membership;
+use prism_gossip::protocol::{Boot, Engine, Sealer, Setup, Timing, open};
+use prism_gossip::{GossipKey, KeyRing, Tags, Who};
+use prism_pki::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
+use prism_protocol::resume::{Difference, Holdings, Told};
+use prism_protocol::{Hello, Holding, NodeService, Readings, Resume, ToControl, ToWorker, pair};
+use prism_transport::{carry_control, carry_worker};
 use prism_types::{Id, JobId, NodeId, SandboxId, TimeMs};
-use prism_wire::{carry_control, carry_worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::runtime::{Builder, Runtime};
 
@@ -273,7 +273,7 @@ fn members() -> Feed {
     let runtime = runtime();
     Box::new(move |input| {
         asked(&runtime, input, |bytes| async move {
-            prism_members::check_messages(&bytes).await
+            prism_cluster::check_messages(&bytes).await
         })
     })
 }
@@ -371,7 +371,7 @@ fn gossip() -> Feed {
             [RAW, rest @ ..] => rest.to_vec(),
             body => sealer.seal(
                 &ring(),
-                &body[..body.len().min(prism_membership::protocol::MAX_BODY)],
+                &body[..body.len().min(prism_gossip::protocol::MAX_BODY)],
             ),
         };
         let got = victim.receive(now, &mut datagram);
@@ -425,13 +425,13 @@ fn join_token() -> Feed {
 }
 
 fn tokens() -> Vec<Vec<u8>> {
-    let Ok(secret) = prism_identity::JoinSecret::generate() else {
+    let Ok(secret) = prism_pki::JoinSecret::generate() else {
         return Vec::new();
     };
     let token = JoinToken {
         id: prism_types::TokenId::new(1, 1),
         secret,
-        pin: prism_identity::Pin([7; 32]),
+        pin: prism_pki::Pin([7; 32]),
     };
     vec![token.expose().into_bytes()]
 }

@@ -1,7 +1,7 @@
 //! Fuzzes the API port, in plaintext on loopback and over TLS.
 
 use prism_fuzz::{Dice, mutated};
-use prism_identity::connect_unjudged;
+use prism_pki::connect_unjudged;
 
 use super::net::{Tally, client_hello, exchange, play, sent, shaken};
 use super::site::Site;

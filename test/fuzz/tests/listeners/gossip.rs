@@ -4,8 +4,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use prism_fuzz::{Dice, mutated};
-use prism_membership::protocol::{Boot, MAX_BODY, Sealer};
-use prism_membership::{GossipKey, KeyRing};
+use prism_gossip::protocol::{Boot, MAX_BODY, Sealer};
+use prism_gossip::{GossipKey, KeyRing};
 use prism_types::Id;
 
 use super::net::Tally;

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use prism_cluster::Membership;
 use prism_fuzz::{Dice, mutated};
-use prism_identity::{ClusterId, JoinSecret, Key, Role, connect, connect_pinned, connect_unjudged};
-use prism_link::ToControl;
-use prism_link::resume::{Difference, Holdings, Told};
-use prism_members::Membership;
+use prism_pki::{ClusterId, JoinSecret, Key, Role, connect, connect_pinned, connect_unjudged};
+use prism_protocol::ToControl;
+use prism_protocol::resume::{Difference, Holdings, Told};
 use prism_types::{Id, NodeId, TokenId};
 use rustls::ClientConfig;
 
@@ -30,13 +30,13 @@ const PROTOCOLS: [&[u8]; 9] = [
 ];
 
 fn now() -> i64 {
-    prism_members::unix_now()
+    prism_cluster::unix_now()
 }
 
 /// How a member shows itself.
 fn shows(me: &Membership) -> ClientConfig {
     let trust = me.trust().expect("its own roots");
-    let told = Arc::new(|_: &prism_identity::NotTrusted| {});
+    let told = Arc::new(|_: &prism_pki::NotTrusted| {});
     let config = connect(trust, &[Role::Server], (&me.key, &me.chain), told);
     config.expect("its own certificate")
 }
@@ -188,7 +188,7 @@ fn frame(kind: u8, number: u64, body: &[u8]) -> Vec<u8> {
 /// What a worker may say in a session, with its greeting.
 fn sessions(me: &Membership) -> Vec<Vec<u8>> {
     let greeting = b"PRSM\x01\0\x03\0";
-    let hello = prism_link::Hello {
+    let hello = prism_protocol::Hello {
         node: me.node,
         name: "fz1".parse().expect("a name"),
         labels: Default::default(),
@@ -205,7 +205,7 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
             index,
             attempt: 1,
         };
-        (task, prism_link::Holding::Waiting)
+        (task, prism_protocol::Holding::Waiting)
     });
     let holdings = Holdings {
         tasks: tasks.collect(),
@@ -214,7 +214,7 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
     let summary = Told::new([7; 16], holdings.clone()).summary();
     let said = [
         ToControl::Hello(Box::new(hello.clone())),
-        ToControl::Resume(Box::new(prism_link::Resume { hello, summary })),
+        ToControl::Resume(Box::new(prism_protocol::Resume { hello, summary })),
         ToControl::Held(Box::new(Difference {
             buckets: vec![0],
             holdings,
@@ -251,7 +251,7 @@ pub async fn of_the_cluster(site: &Site, round: u64) -> Tally {
         .filter(|q| *q != long(&request))
         .collect();
     all += play(bad, |bytes| told(to, config.clone(), PROTOCOLS[2], bytes)).await;
-    let mine = prism_members::renew(to, &mut copy(&me), me.trust().expect("roots")).await;
+    let mine = prism_cluster::renew(to, &mut copy(&me), me.trust().expect("roots")).await;
     if let Err(why) = mine {
         all.wrong.push(format!("its own request is refused: {why}"));
     }

@@ -5,9 +5,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use prism_cluster::{Joining, Membership};
 use prism_e2e::{Place, Running, Server, until};
-use prism_identity::{JoinToken, Key};
-use prism_members::{Joining, Membership};
+use prism_pki::{JoinToken, Key};
 use prism_types::{Id, NodeId};
 use serde_json::{Value, json};
 
@@ -116,7 +116,7 @@ impl Site {
             by_vault: false,
         };
         let key = Key::generate().expect("random numbers");
-        let joined = prism_members::join(self.members, &token, &who, key).await;
+        let joined = prism_cluster::join(self.members, &token, &who, key).await;
         joined.expect("the token is good")
     }
 

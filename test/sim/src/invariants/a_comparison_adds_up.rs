@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_link::resume::{Item, Mismatch};
+use prism_protocol::resume::{Item, Mismatch};
 
 use super::Held;
 

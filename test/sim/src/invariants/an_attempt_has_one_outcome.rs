@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_link::TaskOutcome;
+use prism_protocol::TaskOutcome;
 use prism_types::{NodeId, TaskRef};
 
 use super::Held;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_link::{LogOf, Stream};
+use prism_protocol::{LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, NodeState, Reason, TaskRef};
 

@@ -74,7 +74,7 @@ pub async fn server() -> Server {
 impl Server {
     /// Connects the played node.
     pub async fn connect(&self) {
-        let (control_end, worker_end) = prism_link::pair();
+        let (control_end, worker_end) = prism_protocol::pair();
         let control = self.control.clone();
         let service = self.node.clone();
         let session = async move { control.serve_worker(control_end, service).await };

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_link::{
+use prism_protocol::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
     NodeFacts, NodeService, Readings, SandboxStatus, SnapshotInfo, Stream, TaskOutcome, ToControl,
     ToWorker, WorkerEnd, not_found,

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::path::Path;
 
-use prism_link::Stream;
+use prism_protocol::Stream;
 use prism_spec::{Last, MetricScanner};
 use prism_types::{MessageMarker, RunReport, StopCause};
 

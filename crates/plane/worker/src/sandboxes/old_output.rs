@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use prism_link::Stream;
+use prism_protocol::Stream;
 use prism_types::{SandboxId, TimeMs};
 
 use super::{ExecRecord, Table};

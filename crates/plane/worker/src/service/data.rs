@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use prism_link::{ContentQuery, DataAnswer, DataCall, NodeError};
+use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
 use prism_types::{Reason, Rejection};
 
 use crate::outputs;

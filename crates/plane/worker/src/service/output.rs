@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use prism_link::{Chunk, LogOf, NodeError, Stream};
+use prism_protocol::{Chunk, LogOf, NodeError, Stream};
 use prism_types::{Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use prism_faults::point;
-use prism_link::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
+use prism_protocol::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
 use prism_runtime::sealed;
 use prism_types::{Id, Millis, Name, RunId, SandboxId};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_link::{SandboxStatus, ToControl};
+use prism_protocol::{SandboxStatus, ToControl};
 use prism_runtime::RunEvent;
 use prism_types::{RunId, RunReport, StopCause, TaskRef, TimeMs};
 

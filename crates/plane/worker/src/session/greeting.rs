@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use prism_link::resume::{Holdings, Nonce, Sum, Told};
-use prism_link::{Hello, Holding, Resume, SandboxStatus, ToControl};
+use prism_protocol::resume::{Holdings, Nonce, Sum, Told};
+use prism_protocol::{Hello, Holding, Resume, SandboxStatus, ToControl};
 use prism_runtime::RuntimeError;
 use prism_types::{SandboxId, TaskRef};
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_link::ToControl;
+use prism_protocol::ToControl;
 use prism_types::{Bytes, Id, Name};
 use tokio::task::JoinHandle;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use std::sync::Arc;
 
-use prism_link::{JobBundle, ToControl, ToWorker};
+use prism_protocol::{JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_spec::SandboxSpec;
 use prism_types::{JobId, Millis, RunId, RunReport, SandboxId, TaskRef};
@@ -245,7 +245,7 @@ impl Worker {
 
     /// Gives back what waits before this daemon ends: of what the next one does not hold nobody knows that it never began, so that would
     /// count as an attempt.
-    pub(super) async fn leave(&mut self, end: &prism_link::WorkerEnd) {
+    pub(super) async fn leave(&mut self, end: &prism_protocol::WorkerEnd) {
         const LINGER: std::time::Duration = std::time::Duration::from_millis(100);
         let jobs = self.jobs.keys();
         let tasks: Vec<TaskRef> = jobs.flat_map(|job| self.queue.recall(*job)).collect();
@@ -306,7 +306,7 @@ impl Worker {
 
     fn launch_tasks(
         &mut self,
-        starts: Vec<(JobId, prism_link::AssignedTask, u32)>,
+        starts: Vec<(JobId, prism_protocol::AssignedTask, u32)>,
         lease: Option<BootMs>,
     ) {
         let mut batch: Vec<Launch> = Vec::with_capacity(starts.len());

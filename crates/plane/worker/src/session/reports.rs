@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use prism_faults::point;
-use prism_link::{Readings, TaskMetric, TaskOutcome, ToControl};
+use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{MessageMarker, RunId, RunReport, SandboxId, TaskRef, TimeMs};

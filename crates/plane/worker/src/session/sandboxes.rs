@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use prism_link::{SandboxStatus, ToControl};
+use prism_protocol::{SandboxStatus, ToControl};
 use prism_spec::SandboxSpec;
 use prism_types::{RunId, RunReport, SandboxId};
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use prism_link::{DataAnswer, ToControl};
+use prism_protocol::{DataAnswer, ToControl};
 use prism_runtime::{Isolation, Launch, RuntimeError};
 use prism_spec::JobSpec;
 use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};

@@ -74,7 +74,7 @@ pub(crate) fn stage(
             .or_else(|e| {
                 shared
                     .wants
-                    .ask(prism_link::Want::Image(owner))
+                    .ask(prism_protocol::Want::Image(owner))
                     .map_or(Err(e), |_| pull())
             })
             .map_err(of(&format!("image {name}")))?;

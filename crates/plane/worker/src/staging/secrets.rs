@@ -7,8 +7,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use prism_content::{entries, private_dir, replace};
-use prism_link::Want;
 use prism_network::{Credential, Settings};
+use prism_protocol::Want;
 use prism_spec::{Attachments, SecretUse};
 use prism_types::{Env, Id, NodeId};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use prism_link::{ContentQuery, DataAnswer, Want};
+use prism_protocol::{ContentQuery, DataAnswer, Want};
 use prism_spec::Piece;
 use tokio::sync::mpsc;
 

@@ -63,7 +63,7 @@ fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<String> {
 
 /// Answers the digest.
 fn copy(mut input: impl Read, file: &mut File, folder: &Path, out: &Out) -> io::Result<String> {
-    let most = prism_node::Disk::of(folder).map_or(0, |disk| disk.bytes.free / 2);
+    let most = prism_daemon::Disk::of(folder).map_or(0, |disk| disk.bytes.free / 2);
     let (mut hash, mut piece, mut size) = (Sha256::new(), Vec::new(), 0);
     while input.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {
         size += piece.len() as u64;

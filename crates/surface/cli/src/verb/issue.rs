@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use prism_api::{CaIssue, CaIssued, Op};
 use prism_client::Ask;
-use prism_identity::Key;
+use prism_pki::Key;
 use prism_types::{Fault, Name, Noun, Verb};
 
 use crate::exit::Failure;
@@ -61,7 +61,7 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
         .map_err(|e: std::io::Error| Failure::file(format!("cannot write {}: {e}", path.display())))
 }
 
-fn no_key(why: &prism_identity::IdentityError) -> Failure {
+fn no_key(why: &prism_pki::IdentityError) -> Failure {
     Failure::failed(Fault::File, format!("cannot generate a key: {why}"))
 }
 

@@ -88,7 +88,7 @@ pub struct KeepArgs {
 
 fn age(text: &str) -> Result<String, String> {
     if text != "default" {
-        prism_node::Retention::parse_age(text)?;
+        prism_daemon::Retention::parse_age(text)?;
     }
     Ok(text.to_owned())
 }

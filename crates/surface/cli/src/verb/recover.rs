@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use prism_node::{NodeError, Survey};
+use prism_daemon::{NodeError, Survey};
 use prism_types::TimeMs;
 
 use crate::exit::{Done, Exit, Failure};
@@ -44,7 +44,7 @@ pub async fn run(args: &RecoverArgs, out: &Out) -> Done {
 /// # Errors
 /// As of [`run`].
 pub async fn recover(data: &Path, yes: bool, out: &Out) -> Done {
-    let survivor = prism_node::survey(data).await.map_err(failure)?;
+    let survivor = prism_daemon::survey(data).await.map_err(failure)?;
     let survey = survivor.survey.clone();
     let told = out.print(&shown(&survey, SystemTime::now()));
     if !yes || told.is_err() {
@@ -148,7 +148,7 @@ fn shown(s: &Survey, now: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prism_node::LeftBehind;
+    use prism_daemon::LeftBehind;
     use std::time::Duration;
 
     #[test]
@@ -157,7 +157,7 @@ mod tests {
         let text = shown(
             &Survey {
                 data_dir: "/data".into(),
-                cluster: prism_node::ClusterId(id),
+                cluster: prism_daemon::ClusterId(id),
                 name: "s3".parse().unwrap(),
                 number: 3,
                 voter: true,

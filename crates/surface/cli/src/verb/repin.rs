@@ -63,6 +63,6 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) 
 fn is_only_of(file: &std::path::Path, root: Option<[u8; 32]>) -> bool {
     let pins = std::fs::read(file)
         .ok()
-        .and_then(|pem| prism_identity::pins_in(&prism_identity::certificates_in(&pem).ok()?).ok());
+        .and_then(|pem| prism_pki::pins_in(&prism_pki::certificates_in(&pem).ok()?).ok());
     matches!(pins.as_deref(), Some([only]) if Some(only.0) == root)
 }

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, Op};
 use prism_client::Ask;
-use prism_node::CommonToken;
+use prism_daemon::CommonToken;
 use prism_types::{Labels, Name};
 use serde_json::Value;
 

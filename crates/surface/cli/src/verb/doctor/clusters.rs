@@ -151,7 +151,7 @@ fn worker_data() -> impl Iterator<Item = std::path::PathBuf> {
 
 /// That a worker of this account runs, and reaches no server.
 pub fn lost_session() -> Option<Capability> {
-    let why = worker_data().find_map(|data| prism_node::worker_without_session(&data))?;
+    let why = worker_data().find_map(|data| prism_daemon::worker_without_session(&data))?;
     Some(Capability {
         name: "worker-session".to_owned(),
         works: false,
@@ -194,7 +194,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
         }
     }
     for data in worker_data() {
-        let found = prism_node::worker_capabilities(&data).unwrap_or_default();
+        let found = prism_daemon::worker_capabilities(&data).unwrap_or_default();
         for c in found.iter().filter(|c| !c.works) {
             add(
                 "worker",

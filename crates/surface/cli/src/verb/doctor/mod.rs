@@ -141,7 +141,7 @@ fn host() -> Vec<(&'static str, String)> {
         .lines()
         .find_map(|l| l.strip_prefix("PRETTY_NAME="))
         .map_or_else(|| "Linux".to_owned(), |n| n.trim_matches('"').to_owned());
-    let memory = prism_node::memory();
+    let memory = prism_daemon::memory();
     let memory = memory.map_or_else(|| "not available".to_owned(), |(_, all)| human::size(all));
     let uid = rustix::process::getuid().as_raw();
     let user = if uid == 0 {

@@ -49,7 +49,7 @@ impl<'a> Admission<'a> {
             share: None,
         };
         // A node that offers nothing would end what a killed run has left running.
-        if prism_node::still_runs(&home.data()) {
+        if prism_daemon::still_runs(&home.data()) {
             own.share = Some(own.take_share(out).await);
         } else if own.turn.has_come() {
             own.share = home.try_share(spec, spec.task_count(), &machine).ok();

@@ -228,7 +228,9 @@ const INTERRUPTED: &str = "interrupted";
 impl Home {
     /// A view of a job here. One that was interrupted counts as cancelled: nothing may ever go on with it.
     pub(super) fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
-        if view["finished"].is_null() && !self.is_running() && !prism_node::still_runs(&self.data())
+        if view["finished"].is_null()
+            && !self.is_running()
+            && !prism_daemon::still_runs(&self.data())
         {
             view["status"] = JobState::Cancelled.as_str().into();
             view["finished"] = view["created"].clone();

@@ -60,7 +60,7 @@ impl Home {
             if let Some((last, run)) = same
                 && super::limits::is_partial(&run)
                 && let Some(_lock) = last.try_lock()?
-                && !prism_node::still_runs(&last.data())
+                && !prism_daemon::still_runs(&last.data())
             {
                 return self.take_over(last);
             }
@@ -111,7 +111,7 @@ impl Home {
             return Ok(self);
         };
         let lock = last.try_lock()?;
-        if lock.is_none() || prism_node::still_runs(&last.data()) {
+        if lock.is_none() || prism_daemon::still_runs(&last.data()) {
             let text = format!(
                 "{name} is still running locally with some of these points; nothing was started"
             );

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_node::{EmbedConfig, Embedded, PlainInstead};
+use prism_daemon::{EmbedConfig, Embedded, PlainInstead};
 use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
 
@@ -39,7 +39,7 @@ pub async fn start(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
-    let embedded = prism_node::embed(EmbedConfig {
+    let embedded = prism_daemon::embed(EmbedConfig {
         data_dir: data.clone(),
         capacity,
         port,

@@ -210,7 +210,7 @@ impl Home {
         let left = others.filter(|dir| {
             // Whoever holds the lock looks after it.
             let is_free = open_lock(dir).is_ok_and(|lock| lock.try_lock().is_ok());
-            is_free && prism_node::still_runs(&dir.join("node"))
+            is_free && prism_daemon::still_runs(&dir.join("node"))
         });
         let named = left.map(|dir| std::fs::read_to_string(dir.join("unfinished")));
         named

@@ -97,7 +97,7 @@ pub async fn of_last(
             Ok(Some(_lock))
                 if (visit == Visit::Peek || visit == Visit::Look && is_earlier)
                     && home.is_unfinished()
-                    && !prism_node::still_runs(&home.data()) =>
+                    && !prism_daemon::still_runs(&home.data()) =>
             {
                 if !is_earlier {
                     note_interrupted(&home, out);
@@ -118,7 +118,7 @@ pub async fn of_last(
                 )));
             }
             Ok(Some(_lock)) => {
-                return Some(afterwards(&home, prism_node::capacity(&home.dir), out, work).await);
+                return Some(afterwards(&home, prism_daemon::capacity(&home.dir), out, work).await);
             }
             Ok(None) if began.elapsed() < PATIENCE => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -225,7 +225,9 @@ async fn run_on(
     };
     let _running = home.mark_running()?.ok_or_else(|| home.already_running())?;
     let share = home
-        .take_share(&spec, prism_node::capacity(&home.dir), |why| out.note(why))
+        .take_share(&spec, prism_daemon::capacity(&home.dir), |why| {
+            out.note(why)
+        })
         .await;
     home.mark_unfinished(&file)?;
     let done = change(home, share, out, work).await;
@@ -271,7 +273,7 @@ fn interrupted(home: &Home, job: &str) -> Failure {
         let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
-    let saved = match prism_node::still_runs(&home.data()) {
+    let saved = match prism_daemon::still_runs(&home.data()) {
         true => "it is saved, and can be read once its running tasks finish",
         false => "it is saved",
     };

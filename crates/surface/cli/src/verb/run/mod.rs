@@ -172,7 +172,7 @@ async fn without_server(
     };
     embedded::fit_usual_memory(
         &mut submission.spec.resources,
-        &prism_node::capacity(&home.root),
+        &prism_daemon::capacity(&home.root),
         out,
     );
     // Two filters may well have the same input, or none, and each is to print.
@@ -294,7 +294,7 @@ async fn note_never(drive: &Drive<'_>, id: &str, home: &Home) -> std::convert::I
     tokio::time::sleep(Duration::from_millis(50)).await;
     if let Some(why) = job::never(id, drive.server).await {
         let asked = drive.submission.spec.resources;
-        let way = match asked.fits(&prism_node::capacity(&home.root)) {
+        let way = match asked.fits(&prism_daemon::capacity(&home.root)) {
             true => "--local runs it without the server",
             false => "it is too large for this machine too: request less",
         };
@@ -344,7 +344,7 @@ async fn start_node<'a>(
     submission: &'a Submission,
     out: &Out,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
-    let machine = prism_node::capacity(&home.dir);
+    let machine = prism_daemon::capacity(&home.dir);
     embedded::can_hold(&machine, &submission.spec.resources)?;
     if let Some(own) = &submission.spec.aggregate_resources {
         embedded::can_hold(&machine, own)?;
@@ -443,11 +443,11 @@ fn over(
     in_order: bool,
     out: &Out,
 ) -> Done {
-    let survivors = prism_node::take_survivors(&home.data());
+    let survivors = prism_daemon::take_survivors(&home.data());
     survivors.lines().for_each(|line| out.note(line));
     match worked {
         Ok(Some(exit)) => {
-            if in_order && let Some(stays) = prism_node::remove_scratch(&home.data()) {
+            if in_order && let Some(stays) = prism_daemon::remove_scratch(&home.data()) {
                 out.note(&stays);
             }
             home.mark_finished()?;

@@ -65,7 +65,7 @@ impl Home {
         let is_passed = self
             .job()
             .is_some_and(|(id, name)| newest.get(&name) > Some(&id));
-        is_passed && !self.is_locked() && !prism_node::still_runs(&self.data())
+        is_passed && !self.is_locked() && !prism_daemon::still_runs(&self.data())
     }
 
     /// What is free where runs are kept.
@@ -73,7 +73,7 @@ impl Home {
         let places = [&self.dir, &self.root];
         let disk = places
             .into_iter()
-            .find_map(|place| prism_node::Disk::of(place))?;
+            .find_map(|place| prism_daemon::Disk::of(place))?;
         // A ramfs tells no size.
         (disk.bytes.total > 0).then_some(disk.bytes.free)
     }
@@ -223,7 +223,7 @@ pub fn remove(id: &str) -> Result<(), Failure> {
     let lock = open_lock(&home.dir)
         .ok()
         .filter(|lock| lock.try_lock().is_ok());
-    if lock.is_none() || prism_node::still_runs(&home.data()) {
+    if lock.is_none() || prism_daemon::still_runs(&home.data()) {
         return Err(
             refuse(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
         );

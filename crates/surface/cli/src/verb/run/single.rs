@@ -29,7 +29,7 @@ impl Turn {
         // The tasks of one that was killed go on until their lease ends. One that begins again has a later number.
         self.ahead.retain(|(number, other)| {
             other.number_in(&self.queue) == Some(*number)
-                && (other.is_running() || prism_node::still_runs(&other.data()))
+                && (other.is_running() || prism_daemon::still_runs(&other.data()))
         });
         self.ahead.is_empty()
     }

@@ -1,0 +1,248 @@
+//! Handles join and certificate renewal requests on the leader.
+
+use std::net::IpAddr;
+
+use prism_control::{Control, Seat};
+use prism_pki::{IdentityError, JoinSecret, Peer, Role, requested};
+use prism_state::{Command, Join, MemberRole};
+use prism_types::{NodeId, Reason, Rejection};
+
+use crate::ClusterListener;
+use crate::cluster_listener::unix_now;
+use crate::exchange::{Answer, Ask, ForServer, Given};
+use crate::vault::{Beneath, other_issuer};
+
+pub(crate) fn no_issuer() -> Rejection {
+    let why =
+        "this server lacks an issuing certificate or its root certificate; try another server";
+    Rejection::retryable(Reason::Unsupported, why)
+}
+
+/// A server that keeps the state elsewhere would never have it.
+fn other_store(on_etcd: bool) -> Rejection {
+    let why = match on_etcd {
+        true => {
+            "this cluster stores its state in etcd; start this server with --store=etcd and the same endpoints and prefix as the other servers; the token was not consumed"
+        }
+        false => {
+            "this cluster uses the built-in Raft store; start this server without --store=etcd; the token was not consumed"
+        }
+    };
+    Rejection::new(Reason::Conflict, why)
+}
+
+pub(crate) fn refusal(why: &IdentityError) -> Rejection {
+    let reason = match why {
+        IdentityError::Read { .. } => Reason::Invalid,
+        IdentityError::Make { .. } | IdentityError::IssuerEnds { .. } => Reason::Internal,
+    };
+    Rejection::new(reason, why.to_string())
+}
+
+impl ClusterListener {
+    /// The leader, if it is here; otherwise what to answer.
+    fn leader(&self) -> Result<Control, Answer> {
+        match self.links.seats.now() {
+            Seat::Here(control) => Ok(control),
+            Seat::There(address) => Err(Answer::Elsewhere(address)),
+            Seat::Nowhere => {
+                let why = "the cluster currently has no leader; nothing was changed; try again";
+                Err(Answer::No(Rejection::retryable(Reason::NotLeader, why)))
+            }
+        }
+    }
+
+    /// Decides about a node that asks to join. The certificate is signed after the commit, but by Vault before it: that may fail.
+    pub(crate) async fn admit(&self, ask: Ask, address: IpAddr, beneath: Beneath) -> Answer {
+        if ask.server.is_some() && beneath.on_etcd != self.links.on_etcd {
+            return Answer::No(other_store(self.links.on_etcd));
+        }
+        if ask.server.is_some() && beneath.by_vault != self.is_vaulted() {
+            return Answer::No(other_issuer(self.is_vaulted()));
+        }
+        let control = match self.leader() {
+            Ok(control) => control,
+            Err(answer) => return answer,
+        };
+        self.admitted(&control, ask, address)
+            .await
+            .unwrap_or_else(Answer::No)
+    }
+
+    async fn admitted(
+        &self,
+        control: &Control,
+        ask: Ask,
+        address: IpAddr,
+    ) -> Result<Answer, Rejection> {
+        let key = requested(&ask.request).map_err(|why| refusal(&why))?;
+        self.may_sign_with(control).await?;
+        let (role, kind) = match ask.server {
+            Some(_) => (Role::Server, MemberRole::Server),
+            None => (Role::Worker, MemberRole::Worker),
+        };
+        let join = Join {
+            token: ask.token,
+            hash: JoinSecret::received(ask.secret).hash(),
+            node: ask.node,
+            role: kind,
+            name: ask.name,
+            key: key.0,
+            address: address.to_canonical(),
+            server: ask.server.as_ref().map(|s| s.address.clone()),
+        };
+        let signed = self
+            .sign_first(control, &join, (&ask.request, role))
+            .await?;
+        control.propose(Command::Join(join), None).await?;
+        let by_vault = signed.is_some();
+        let mut given = match signed {
+            Some(given) => given,
+            None => self.sign(&ask.request, role, ask.node)?,
+        };
+        if let Some(server) = ask.server {
+            let number = control.read(|s| s.server(ask.node).map(|s| s.number)).await;
+            let number = number.ok_or_else(|| {
+                Rejection::retryable(
+                    Reason::Internal,
+                    "the new server has not been assigned a server number yet",
+                )
+            })?;
+            if by_vault {
+                return Ok(Answer::ByVault(Box::new(self.as_vaulted(given, number)?)));
+            }
+            given.server = Some(self.as_server(&server.request, ask.node, number)?);
+        }
+        Ok(Answer::Given(Box::new(given)))
+    }
+
+    /// What a new server is given beside its certificate.
+    fn as_server(&self, request: &[u8], node: NodeId, number: u64) -> Result<ForServer, Rejection> {
+        let me = self.me();
+        let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
+        let issuer = authority.sign_issuer(request, node, unix_now());
+        let root_key = authority.root_key.as_ref().ok_or_else(no_issuer)?;
+        Ok(ForServer {
+            number,
+            issuer: issuer.map_err(|why| refusal(&why))?,
+            root: authority.root.clone(),
+            root_key: root_key.key().to_pem(),
+        })
+    }
+
+    /// A new certificate for a member, for the key that it joined with.
+    pub(crate) async fn renew(&self, peer: &Peer, request: &[u8]) -> Answer {
+        let control = match self.leader() {
+            Ok(control) => control,
+            Err(answer) => return answer,
+        };
+        self.renewed(&control, peer, request)
+            .await
+            .map_or_else(Answer::No, |given| Answer::Given(Box::new(given)))
+    }
+
+    async fn renewed(
+        &self,
+        control: &Control,
+        peer: &Peer,
+        request: &[u8],
+    ) -> Result<Given, Rejection> {
+        let id = peer.holder.id;
+        let key = requested(request).map_err(|why| refusal(&why))?;
+        self.may_sign_with(control).await?;
+        let known = control.read(|s| s.member(id).map(|m| m.key)).await;
+        control.confirm().await?;
+        if known != Some(key.0) {
+            return Err(Rejection::new(
+                Reason::Forbidden,
+                format!("node {id} is not registered with this key and must join again"),
+            ));
+        }
+        let signed = self.sign_by_vault(request, peer.holder.role, id).await?;
+        signed.map_or_else(|| self.sign(request, peer.holder.role, id), Ok)
+    }
+
+    fn sign(&self, request: &[u8], role: Role, id: NodeId) -> Result<Given, Rejection> {
+        let me = self.me();
+        let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
+        let issued = authority.sign(request, role, id, unix_now());
+        let issued = issued.map_err(|why| refusal(&why))?;
+        Ok(Given {
+            cluster: self.cluster,
+            chain: issued.chain,
+            roots: me.roots.clone(),
+            server: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Links, Membership};
+    use prism_control::Seats;
+    use prism_pki::ClusterId;
+    use prism_pki::{Key, Pin};
+    use prism_state::MemberRecord;
+    use prism_types::{Id, NodeId, TimeMs};
+    use std::sync::Arc;
+    use tokio_util::sync::CancellationToken;
+
+    #[tokio::test]
+    async fn a_certificate_is_renewed_for_the_key_that_joined_only() {
+        let stop = CancellationToken::new();
+        let store = Arc::new(prism_store_kit::FakeStore::default());
+        let (control, leader) = prism_control::open(store.clone()).await.unwrap();
+        tokio::spawn(leader.run(stop.clone()));
+        let node = NodeId::new(1, 1);
+        let me = Membership::found(ClusterId(Id::new(1, 2)), node, unix_now()).unwrap();
+        let (leaf, rest) = me.chain.split_first().unwrap();
+        let rest: Vec<_> = rest.iter().map(|c| c.clone().into()).collect();
+        let peer = Peer::of(&leaf.clone().into(), &rest).unwrap();
+        let (own, other) = (me.key.request().unwrap(), Key::generate().unwrap());
+        let founder = |key: Pin| MemberRecord {
+            id: node,
+            role: MemberRole::Server,
+            name: "s".parse().unwrap(),
+            key: key.0,
+            labels: prism_types::Labels::default(),
+            token: None,
+            joined: TimeMs(0),
+        };
+        let key = me.key.pin();
+        let (seat, seats) = Seats::new();
+        let links = Links {
+            seats,
+            store,
+            address: "10.0.0.1:4200".to_owned(),
+            raft: None,
+            api: None,
+            on_etcd: false,
+        };
+        let listener = ClusterListener::new(links, me).unwrap();
+        let renewed = async |request: &[u8]| match listener.renew(&peer, request).await {
+            Answer::Given(given) => Ok(given.cluster),
+            Answer::No(why) => Err(why.reason),
+            Answer::Elsewhere(_) => Err(Reason::NotLeader),
+            Answer::ByVault(_) => Err(Reason::Internal),
+        };
+        assert_eq!(renewed(&own).await, Err(Reason::NotLeader), "nobody leads");
+        seat.send_replace(Seat::There("10.0.0.2:4200".to_owned()));
+        let sent_on = listener.renew(&peer, &own).await;
+        assert!(matches!(sent_on, Answer::Elsewhere(to) if to == "10.0.0.2:4200"));
+        seat.send_replace(Seat::Here(control.clone()));
+        assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
+        let found = Command::Found {
+            member: founder(key),
+            address: "10.0.0.1:4200".to_owned(),
+        };
+        control.propose(found, None).await.unwrap();
+        assert_eq!(renewed(&own).await, Ok(listener.cluster));
+        let swapped = renewed(&other.request().unwrap()).await;
+        assert_eq!(swapped, Err(Reason::Forbidden));
+        let mut damaged = own.clone();
+        damaged[100] ^= 1;
+        assert_eq!(renewed(&damaged).await, Err(Reason::Invalid));
+        stop.cancel();
+    }
+}

@@ -1,0 +1,221 @@
+//! A server's identity, trust settings and outgoing cluster connections, shared by [`crate::accept`],
+//! [`crate::admission`] and [`crate::upkeep`].
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use prism_control::Seats;
+use prism_pki::{ClusterId, CommonToken, Trust};
+use prism_store::{BoxFuture, Store};
+use prism_types::NodeId;
+use rustls::ServerConfig;
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+
+use crate::alpn;
+use crate::api::ApiFace;
+use crate::cohort::Belongs;
+use crate::connections::{Connections, Counts};
+use crate::rotation::Watch;
+use crate::tls::{Faces, faces};
+use crate::whereabouts::Whereabouts;
+use crate::{Dialled, MemberError, Membership};
+
+/// A connection with another server at its end.
+pub type Stream = TlsStream<TcpStream>;
+
+/// What is done with one, until it ends; why, if what came was not taken (invalid data, or another error).
+pub type Hook = Arc<dyn Fn(Stream) -> BoxFuture<'static, std::io::Result<()>> + Send + Sync>;
+
+/// What a listener is linked with.
+#[derive(Clone)]
+pub struct Links {
+    /// Who leads.
+    pub seats: Seats,
+    /// What this server knows when it does not.
+    pub store: Arc<dyn Store>,
+    /// Where the others reach it.
+    pub address: String,
+    /// For connections that replicate the store, if there are other servers.
+    pub raft: Option<Hook>,
+    /// For connections with requests to the API.
+    pub api: Option<Hook>,
+    /// Whether an etcd keeps the cluster's state: servers that take it to be elsewhere are not let in.
+    pub on_etcd: bool,
+}
+
+impl std::fmt::Debug for Links {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Links")
+            .field("address", &self.address)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A server of a cluster, to which others come.
+pub struct ClusterListener {
+    pub(crate) links: Links,
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) cluster: ClusterId,
+    /// Whom the API takes for clients.
+    pub(crate) client_trust: Arc<Trust>,
+    pub(crate) api: Mutex<Option<ApiFace>>,
+    pub(crate) rotation: Mutex<Watch>,
+    /// What signs for members, if that is not the cluster's own authority.
+    pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
+    me: Mutex<Membership>,
+    pub(crate) faces: Mutex<Arc<Faces>>,
+    pub(crate) whereabouts: Whereabouts,
+    /// Whether the store's configuration has the server of a number.
+    pub(crate) configured: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
+    /// For those who have the common token, if this server was started with it.
+    pub(crate) cohort: Mutex<Option<Arc<ServerConfig>>>,
+}
+
+impl std::fmt::Debug for ClusterListener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ClusterListener")
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Now, in Unix seconds.
+pub fn unix_now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| {
+        i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+    })
+}
+
+impl ClusterListener {
+    /// A server that is this member.
+    ///
+    /// # Errors
+    /// When it is no server, or its certificate is not good.
+    pub fn new(links: Links, me: Membership) -> Result<Arc<Self>, MemberError> {
+        let trust = me.trust()?;
+        let connections = Arc::default();
+        Ok(Arc::new(Self {
+            whereabouts: Whereabouts::new(&links.address),
+            cohort: Mutex::default(),
+            links,
+            faces: Mutex::new(Arc::new(faces(&me, &trust, &connections)?)),
+            client_trust: me.trust()?,
+            api: Mutex::default(),
+            rotation: Mutex::default(),
+            vault: OnceLock::new(),
+            configured: OnceLock::new(),
+            trust,
+            connections,
+            cluster: me.cluster,
+            me: Mutex::new(me),
+        }))
+    }
+
+    /// A connection to another server (`HOST:PORT`), for what the protocol says.
+    pub(crate) fn dial<'a>(
+        &'a self,
+        address: &'a str,
+        protocol: &'static [u8],
+    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+        Box::pin(async move {
+            let me = self.me().copy()?;
+            let mut last = None;
+            let found = tokio::net::lookup_host(address).await;
+            for address in found.map_err(|e| MemberError::Unknown(address.to_owned(), e))? {
+                match crate::dial::dial(address, &me, self.trust.clone(), protocol).await {
+                    Ok(dialled) => return Ok(dialled),
+                    Err(why) => last = Some(why),
+                }
+            }
+            let nothing = || std::io::Error::other("the host name resolves to no address");
+            Err(last.unwrap_or_else(|| MemberError::Unknown(address.to_owned(), nothing())))
+        })
+    }
+
+    /// A connection to another server that replicates the store.
+    ///
+    /// # Errors
+    /// When no server is there, or either does not trust the other.
+    pub fn dial_raft<'a>(
+        &'a self,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+        self.dial(address, alpn::RAFT)
+    }
+
+    /// A connection to another server for requests to the API.
+    ///
+    /// # Errors
+    /// As of [`ClusterListener::dial_raft`].
+    pub fn dial_api<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+        self.dial(address, alpn::API)
+    }
+
+    /// A connection to another server for the session of what runs work here.
+    ///
+    /// # Errors
+    /// As of [`ClusterListener::dial_raft`].
+    pub fn dial_session<'a>(
+        &'a self,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+        self.dial(address, alpn::SESSION)
+    }
+
+    /// Which node this is.
+    pub fn node(&self) -> NodeId {
+        self.me().node
+    }
+
+    /// Of which cluster.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// Learns whom the cluster keeps out before anybody comes; `dir` is where it keeps who it is.
+    pub fn settle<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            self.follow(self.links.seats.here().as_ref(), dir).await;
+        })
+    }
+
+    pub(crate) fn me(&self) -> MutexGuard<'_, Membership> {
+        self.me.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Who is connected and who was refused.
+    pub fn counts(&self) -> Counts {
+        self.connections.counts()
+    }
+
+    /// Tells those who have the common token, from now on, which cluster there is and where they join it.
+    ///
+    /// # Errors
+    /// When the library makes no certificate of the token, which it does.
+    pub fn answer_cohort(&self, token: &CommonToken) -> Result<(), MemberError> {
+        let face = crate::cohort::face(token)?;
+        *self.cohort.lock().unwrap_or_else(PoisonError::into_inner) = Some(face);
+        Ok(())
+    }
+
+    /// What it tells them.
+    pub(crate) fn belongs(&self) -> Option<Belongs> {
+        let me = self.me();
+        Some(Belongs {
+            cluster: self.cluster,
+            pin: me.root_pin()?.0,
+            address: self.links.address.clone(),
+        })
+    }
+
+    /// Shows itself as it is from now on.
+    pub(crate) fn show(&self, me: &Membership) -> Result<(), MemberError> {
+        let faces = Arc::new(faces(me, &self.trust, &self.connections)?);
+        *self.faces.lock().unwrap_or_else(PoisonError::into_inner) = faces;
+        self.renew_api(me)
+    }
+}

@@ -1,0 +1,51 @@
+//! An outgoing connection that stops accepting data once its peer is revoked.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use prism_pki::Trust;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::{ClusterListener, Dialled};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Judged(Dialled, Arc<Trust>);
+
+impl ClusterListener {
+    /// For a connection that lasts, and over which the state is sent.
+    pub fn judged(&self, dialled: Dialled) -> Judged {
+        Judged(dialled, self.trust.clone())
+    }
+}
+
+impl AsyncRead for Judged {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Judged {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.1.still(&self.0.peer).map_err(io::Error::other)?;
+        Pin::new(&mut self.0.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.stream).poll_shutdown(cx)
+    }
+}

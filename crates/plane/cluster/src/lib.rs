@@ -1,0 +1,66 @@
+//! Cluster identity, joining and the listener for other nodes. ALPN selects a connection's protocol, and
+//! certificates authorize it. Followers redirect leader-only requests.
+//!
+//! | Protocol | Client | Purpose |
+//! |---|---|---|
+//! | `prism/join/1` | new node with a join token | join the cluster |
+//! | `prism/join-etcd/1` | new server with a join token | join a cluster that uses etcd |
+//! | `prism/join-vault/1` | new server with a join token | join a cluster that uses Vault |
+//! | `prism/renew/1` | any member | renew a certificate for the same key |
+//! | `prism/return/1` | worker | renew an expired certificate |
+//! | `prism/session/1` | any member | worker session ([`prism_transport`]) |
+//! | `prism/where/1` | any member | find the leader; report a server's address |
+//! | `prism/raft/1` | server | replicate the store |
+//! | `prism/api/1` | server | forward API requests |
+//! | `prism/root/1` | server | fetch a root CA key during rotation |
+//! | `prism/cohort/1` | server with the bootstrap token | bootstrap a cluster ([`cohort`]) |
+
+#![forbid(unsafe_code)]
+
+mod accept;
+mod admission;
+mod api;
+mod authority;
+mod cluster_listener;
+pub mod cohort;
+mod connections;
+mod dial;
+mod error;
+mod exchange;
+mod judged;
+mod membership;
+mod private_file;
+mod rotation;
+mod tls;
+mod upkeep;
+mod vault;
+mod vault_root;
+mod whereabouts;
+
+pub use accept::{UNKNOWN, serve};
+pub use authority::Authority;
+pub use cluster_listener::{ClusterListener, Hook, Links, Stream, unix_now};
+pub use connections::Counts;
+pub use dial::{Dialled, Joining, dial_session, join, probe, renew, who_leads};
+pub use error::MemberError;
+pub use exchange::{Directions, Leads, ServerToken, check_messages};
+pub use judged::Judged;
+pub use membership::Membership;
+pub use private_file::replace_private;
+pub use vault::Vaulted;
+pub use whereabouts::note_token;
+
+/// Protocol names, as in TLS.
+pub(crate) mod alpn {
+    pub(crate) const JOIN: &[u8] = b"prism/join/1";
+    pub(crate) const JOIN_ETCD: &[u8] = b"prism/join-etcd/1";
+    pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
+    pub(crate) const RENEW: &[u8] = b"prism/renew/1";
+    pub(crate) const RETURN: &[u8] = b"prism/return/1";
+    pub(crate) const SESSION: &[u8] = b"prism/session/1";
+    pub(crate) const WHERE: &[u8] = b"prism/where/1";
+    pub(crate) const RAFT: &[u8] = b"prism/raft/1";
+    pub(crate) const API: &[u8] = b"prism/api/1";
+    pub(crate) const ROOT: &[u8] = b"prism/root/1";
+    pub(crate) const COHORT: &[u8] = b"prism/cohort/1";
+}

@@ -1,0 +1,14 @@
+//! Integration tests of `prism-cluster`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod kit;
+
+mod cases;
+mod cohort;
+mod leader;
+mod leases;
+mod rejoin;
+mod sessions;
+mod strangers;
+mod vault;

@@ -1,0 +1,503 @@
+//! Starts the leader loop, worker session and gateway in order, and stops them in reverse.
+
+use std::fs;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_control::{ControlError, Seat, Seats};
+use prism_faults::point;
+use prism_gateway::{Gateway, GatewayConfig};
+use prism_gossip::mdns::Announcement;
+use prism_runtime::Runtime;
+use prism_sandbox::ProcessRuntime;
+use prism_store::BoxFuture;
+use prism_types::{Bytes, NodeId};
+use prism_worker::{PlainInstead, Worker};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::NodeConfig;
+use crate::credentials::{self, Credentials};
+use crate::error::NodeError;
+use crate::host_files::EngineFiles;
+use crate::introduction::Introduction;
+use crate::keeper::{self, Keeper};
+use crate::members::{self, Opening};
+use crate::way::Way;
+use crate::{
+    cohort, disk, forget, format, gossip, identity, open_files, remembered, retention, seat,
+    session,
+};
+
+/// How long the parts of a node may take to stop.
+pub(crate) const STOP_WAIT: Duration = Duration::from_secs(10);
+/// So long a leader that is to stop may wait for its last commit, which never comes without a majority.
+const LAST_COMMIT: Duration = Duration::from_secs(3);
+/// After so long work that ends with the node is asked to, whatever else has not stopped.
+const WORK_FIRST: Duration = Duration::from_secs(1);
+/// The exit status of a process in which a part of the node panicked.
+const EXIT_PANIC: i32 = 70;
+/// Logs kept on a node.
+const LOGS_TOTAL: Bytes = Bytes(4 << 30);
+
+/// Held by a part without which the node only seems to live. When that part panics, the process ends as it does when the disk
+/// fails: the next start reads back what is true.
+pub(crate) struct Vital(pub(crate) &'static str);
+
+impl Drop for Vital {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            // A closed stderr must not keep the process alive.
+            let _said = writeln!(
+                io::stderr(),
+                "error: {} has panicked, which is a bug in Prism; the node is exiting; acknowledged changes are on disk and running work continues\n  next: restart the node\n  more: prismctl explain PRISM-I001",
+                self.0
+            );
+            std::process::exit(EXIT_PANIC)
+        }
+    }
+}
+
+/// A node that runs.
+#[derive(Debug)]
+pub struct Node {
+    /// Where its API is.
+    pub api: SocketAddr,
+    /// Whether that is with TLS.
+    pub tls: bool,
+
+    /// Where members come to, if they may.
+    pub serf: Option<String>,
+    /// The same, if nobody named it and it was picked among the machine's addresses.
+    pub guessed_address: Option<SocketAddr>,
+    /// What those who use it from here need.
+    pub credentials: watch::Receiver<Credentials>,
+    /// Its name.
+    pub name: prism_types::Name,
+    /// Its id.
+    pub id: NodeId,
+    seats: Seats,
+    store: Keeper,
+    runtime: Arc<ProcessRuntime>,
+    runs_end: bool,
+    stop_serving: CancellationToken,
+    stop_leading: CancellationToken,
+    serving: Vec<JoinHandle<()>>,
+    leading: JoinHandle<Result<(), ControlError>>,
+    _lock: Option<fs::File>,
+    _announced: Option<Announcement>,
+}
+
+/// Starts a node and waits until it takes work. A server that has joined others waits until one of them leads, for a moment.
+///
+/// # Errors
+/// When a part of it does not start; nothing is left running.
+pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
+    Box::pin(async move {
+        let data = &config.data_dir;
+        let directory = |e| NodeError::Directory(data.display().to_string(), e);
+        let mut private = fs::DirBuilder::new();
+        private.recursive(true).mode(0o700);
+        point!("node.dir.before_make")
+            .and_then(|()| private.create(data))
+            .and_then(|()| point!("node.dir.after_make"))
+            .map_err(directory)?;
+        format::check(data, format::OF_SERVERS)?;
+        prism_sandbox::drop_default_acl(data);
+        keeper::fits(data, &config)?;
+        let kept =
+            crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;
+        let mut opening = members::prepare(&config, kept).await?;
+        let way = Way::new(&opening.peers);
+        let store = Keeper::open(&config, &mut opening, &way).await?;
+        crate::permissions::close_own_folders(data);
+        match start_on(&config, store.clone(), way, opening).await {
+            Ok(node) => Ok(node),
+            Err(e) => {
+                store.close().await;
+                Err(e)
+            }
+        }
+    })
+}
+
+/// What a node consists of while it is put together.
+struct Parts {
+    seats: Seats,
+    stop_serving: CancellationToken,
+    stop_leading: CancellationToken,
+    leading: JoinHandle<Result<(), ControlError>>,
+    serving: Vec<JoinHandle<()>>,
+}
+
+async fn start_on(
+    config: &NodeConfig,
+    store: Keeper,
+    way: Way,
+    mut opening: Opening,
+) -> Result<Node, NodeError> {
+    let data = &config.data_dir;
+    let (listener, api) = listen(config.api, data).await?;
+    opening.listen_as_stored(config, &store).await?;
+    opening.fits(data, &store).await?;
+    let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
+    let token_name = config.token_name.filter(|_| opening.number() == 1);
+    let mut parts = lead(config, &store, way.clone(), identity.id).await?;
+    let (worker, runtime) = open_apart(config, &identity).await?;
+    opening.found(data, &parts.seats, &identity).await?;
+    cohort::admit(data, config.expect, &parts.seats).await?;
+    let desk = crate::api::Desk::new(data);
+    let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
+    let ground = way.ground(&parts.seats, &store);
+    let gateway = Gateway::new(api, ground, gateway, parts.stop_serving.clone());
+    let announced = opening.announce(config, &identity);
+    let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
+    let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let opened = opening.open(&mut parts.serving, seats, &store, &gateway, data, stop);
+    let known = opened.await?;
+    if let Some(listener) = &known {
+        way.open_unless_copy(listener, &store).await?;
+        look_after_members(config, listener, (&store, &way), &mut parts)?;
+    }
+    let (told, credentials) = watch::channel(Credentials::default());
+    let introduction = Introduction {
+        seats: parts.seats.clone(),
+        store: store.clone(),
+        listener: known.clone(),
+        peers: opening.peers.clone(),
+        name: token_name.map_or_else(|| format!("server-{}", identity.name), str::to_owned),
+        credentials: told.clone(),
+        data: data.clone(),
+    };
+    let later = introduction.make(parts.stop_serving.clone()).await?;
+    parts.serving.extend(later);
+    store.began(data, &parts.seats).await?;
+    let served = crate::api::serve(
+        config,
+        (api, &parts.seats, &store),
+        (&mut opening, known, &desk),
+        (&mut parts.serving, &parts.stop_serving),
+    )
+    .await?;
+    let follow = |pin| credentials::follow_pin(told, pin, parts.stop_serving.clone());
+    let following = served.pin.map(follow).map(tokio::spawn);
+    parts.serving.extend(following);
+    let serve = tokio::spawn(serve_api(listener, gateway, served.face));
+    let session = session::keep(parts.seats.clone(), way, worker, parts.stop_serving.clone());
+    parts.serving.extend([serve, tokio::spawn(session)]);
+    Ok(Node {
+        api,
+        tls: config.api_tls,
+        guessed_address: opening.remembered.chosen.filter(|_| serf.is_some()),
+        serf,
+        credentials,
+        name: identity.name,
+        id: identity.id,
+        seats: parts.seats,
+        store,
+        runtime,
+        runs_end: config.runs_end_with_node,
+        stop_serving: parts.stop_serving,
+        stop_leading: parts.stop_leading,
+        serving: parts.serving,
+        leading: parts.leading,
+        _lock: opening.lock,
+        _announced: announced,
+    })
+}
+
+/// Begins what a server does once members can come to it.
+fn look_after_members(
+    config: &NodeConfig,
+    listener: &prism_cluster::ClusterListener,
+    (store, way): (&Keeper, &Way),
+    parts: &mut Parts,
+) -> Result<(), NodeError> {
+    if let Some(token) = config.expect.and_then(|e| e.token) {
+        listener.answer_cohort(&token).map_err(NodeError::Member)?;
+    }
+    let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let forget = forget::long_gone(seats.clone(), config.forget_workers_after, stop.clone());
+    let room = disk::hand_over_when_full(
+        config.data_dir.clone(),
+        store.clone(),
+        (seats.clone(), way.clone()),
+        stop.clone(),
+    );
+    parts
+        .serving
+        .extend([tokio::spawn(forget), tokio::spawn(room)]);
+    Ok(())
+}
+
+/// Listens for the API, and keeps its port for the next start.
+async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr), NodeError> {
+    let failed = |e| NodeError::Listen(api, e);
+    let kept = data.join("port");
+    let before = fs::read_to_string(&kept).ok();
+    let before = before.and_then(|text| text.trim_end().parse().ok());
+    let (listener, listens) = remembered::listen(api, before).await.map_err(failed)?;
+    if before != Some(listens.port()) {
+        // Without it the next start is elsewhere.
+        let _ = fs::write(kept, format!("{}\n", listens.port()));
+    }
+    Ok((listener, listens))
+}
+
+/// What the gateway is told of this server; begins the gossip that it tells of, if this server has any.
+fn gateway_config(
+    config: &NodeConfig,
+    store: &Keeper,
+    identity: &identity::Identity,
+    parts: &mut Parts,
+    (opening, desk): (&Opening, &Arc<crate::api::Desk>),
+) -> Result<GatewayConfig, NodeError> {
+    let name = identity.name.to_string();
+    let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
+    gateway.token_hint =
+        "restart this server: it creates an administrator token if it has none".to_owned();
+    gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
+    gateway.joining = opening.joining()?;
+    gateway.peers = Some(store.peers(&parts.seats));
+    gateway.store = store.gauge();
+    gateway.spool = config.data_dir.clone();
+    gateway.cors_origins = config.cors_origins.clone();
+    gateway.tls = config.api_tls;
+    gateway.memory = (!config.is_brief).then(retention::memory);
+    gateway.connections_max = open_files::for_api();
+    gateway.authority = Some(desk.clone());
+    // Beneath an etcd servers need not know each other.
+    if let Keeper::Raft(raft) = store
+        && let Some(rumours) = opening.gossip(config, identity, desk)
+    {
+        gateway.gossip = Some(rumours.clone());
+        let (seats, stop) = (parts.seats.clone(), parts.stop_serving.clone());
+        let keep = gossip::keep(rumours, raft.clone(), seats, stop);
+        parts.serving.push(tokio::spawn(keep));
+    }
+    Ok(gateway)
+}
+
+/// Serves the API until its end.
+async fn serve_api(listener: TcpListener, gateway: Gateway, face: Option<prism_gateway::Face>) {
+    let _vital = Vital("the API");
+    match face {
+        Some(face) => prism_gateway::serve_tls(listener, gateway, face).await,
+        None => {
+            if let Err(e) = prism_gateway::serve(listener, gateway).await {
+                tracing::error!(error = %e, "the API stopped");
+            }
+        }
+    }
+}
+
+/// Begins to lead when it is this server's turn; at once when it is alone.
+async fn lead(
+    config: &NodeConfig,
+    store: &Keeper,
+    way: Way,
+    own: NodeId,
+) -> Result<Parts, NodeError> {
+    let first = store.first().await?;
+    let (seat, seats) = Seats::new();
+    if let Some((control, _)) = &first {
+        seat.send_replace(Seat::Here(control.clone()));
+    }
+    let stop_leading = CancellationToken::new();
+    let stop_serving = CancellationToken::new();
+    let tend = store.tend(seats.clone(), way.clone(), stop_serving.clone());
+    let (store, stop) = (store.clone(), stop_leading.clone());
+    let outcast = store.outcast(seats.clone(), way, stop.clone());
+    let node_lease = config.timeouts.node_lease;
+    let leading = tokio::spawn(async move {
+        let _vital = Vital("the leader");
+        tokio::select! {
+            ended = seat::lead(store, first, seat, node_lease, stop) => ended,
+            taken_out = outcast => Err(taken_out),
+        }
+    });
+    tokio::spawn(session::hold_lease_until_session(seats.clone(), own));
+    let mut serving = vec![tend];
+    // `prismctl run` bounds what its runs leave by itself.
+    if !config.is_brief {
+        let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());
+        serving.push(tokio::spawn(janitor));
+    }
+    Ok(Parts {
+        seats,
+        stop_serving,
+        stop_leading,
+        leading,
+        serving,
+    })
+}
+
+/// On a thread that may block: a supervisor that went away tells so while the runtime opens.
+async fn open_apart(
+    config: &NodeConfig,
+    identity: &identity::Identity,
+) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
+    let (settings, own) = (config.clone(), identity.clone());
+    let opened = tokio::task::spawn_blocking(move || open_worker(&settings, &own));
+    opened.await.expect("opening a worker does not panic")
+}
+
+pub(crate) fn open_worker(
+    config: &NodeConfig,
+    identity: &identity::Identity,
+) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
+    let data = &config.data_dir;
+    let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
+    prism_worker::make_own(&images)
+        .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
+    let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
+    let files = Arc::new(files);
+    let mut settings =
+        prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));
+    settings.may_have_runs = |dir| dir.parent().is_some_and(crate::still_runs);
+    settings.labels = config.labels.clone();
+    settings.capacity = config.capacity;
+    settings.granted = config.granted.clone();
+    settings.offers = config.offers.clone();
+    settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
+    settings.allow_plain = config.allow_plain;
+    settings.sandboxes_in_memory = config.sandboxes_in_memory;
+    settings.makes_ahead = !config.is_brief;
+    if config.plain_instead {
+        settings.plain_instead = PlainInstead::All;
+        settings.passes_own_env = true;
+    }
+    settings.pressure_memory = config.pressure_threshold;
+    settings.pressure_disk = config.pressure_disk;
+    settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
+    settings.logs_total = LOGS_TOTAL;
+    let mut opened = None;
+    let worker = Worker::open(settings, files.clone(), |sink| {
+        let mut settings = prism_sandbox::Config::new(data.join("supervisor"), sink);
+        if !config.runs_end_with_node {
+            settings.stay = prism_sandbox::Stay::Longer;
+        }
+        ProcessRuntime::retire_idle(&data.join("supervisor"));
+        let runtime = ProcessRuntime::open(settings)?;
+        let changed = runtime.capabilities().into_iter();
+        for found in changed.filter(|found| found.name.starts_with("same-")) {
+            tracing::warn!("{}; {}", found.found, found.lost);
+        }
+        opened = Some(runtime.clone());
+        let runtime: Arc<dyn Runtime> = runtime;
+        files.attach(runtime.clone());
+        Ok(runtime)
+    });
+    let worker = worker.map_err(NodeError::Worker)?;
+    let runtime = opened.expect("a worker that opened has its runtime");
+    Ok((worker, runtime))
+}
+
+impl Node {
+    /// Waits until the leader had to stop by itself.
+    ///
+    /// # Errors
+    /// Why it stopped.
+    pub fn failed(&mut self) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move {
+            match (&mut self.leading).await {
+                Ok(outcome) => {
+                    // Its work is given to others, and nobody could end it any more.
+                    self.runs_end |= matches!(outcome, Err(ControlError::TakenOut(_)));
+                    outcome
+                }
+                Err(panic) => std::panic::resume_unwind(panic.into_panic()),
+            }
+        })
+    }
+
+    /// An administrator's token.
+    pub fn token(&self) -> String {
+        self.credentials.borrow().token.clone()
+    }
+
+    /// Which tasks no sandbox can be made for here.
+    pub fn lacking(&self) -> PlainInstead {
+        prism_worker::lacking(&self.runtime.capabilities())
+    }
+
+    /// Waits until the node's own worker has a session, so that work is placed.
+    pub fn ready(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut seats = self.seats.clone();
+            loop {
+                match seats.look() {
+                    Seat::Here(control) => {
+                        let mut changed = control.changed();
+                        if control.node(self.id).is_some() {
+                            return;
+                        }
+                        let _look_again =
+                            tokio::time::timeout(Duration::from_millis(20), changed.changed())
+                                .await;
+                    }
+                    // Its session is with another server, which knows.
+                    Seat::There(_) => return,
+                    // Too few servers are there to decide, or it is no server of the cluster yet: it answers, and says so.
+                    Seat::Nowhere if !self.store.is_alone() => return,
+                    Seat::Nowhere => seats.changed().await,
+                }
+            }
+        })
+    }
+
+    /// Waits a moment until the ends of the tasks are recorded that it had before it was started.
+    pub(crate) async fn reported(&self) {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        let Some(control) = self.seats.here() else {
+            return;
+        };
+        let mut changed = control.changed();
+        let has_tasks = || control.read(|s| s.node(self.id).is_some_and(|n| n.tasks() > 0));
+        let wait = async { while has_tasks().await && changed.changed().await.is_ok() {} };
+        let _else_they_are_shown_as_running = tokio::time::timeout(PATIENCE, wait).await;
+    }
+
+    /// Stops in order: no new requests, no reports, then what runs (if it ends with the node), the leader, the store.
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.stop_serving.cancel();
+            let parts = async {
+                let end = tokio::time::Instant::now() + STOP_WAIT;
+                for part in self.serving {
+                    if tokio::time::timeout_at(end, part).await.is_err() {
+                        tracing::warn!("a component did not stop in time; continuing shutdown");
+                    }
+                }
+            };
+            let mut parts = std::pin::pin!(parts);
+            // A part may wait for servers that are gone, and whoever stops a container does not.
+            let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
+            let (runtime, runs_end, id) = (self.runtime, self.runs_end, self.id);
+            let ended = tokio::task::spawn_blocking(move || {
+                if runs_end {
+                    runtime.shutdown();
+                    Worker::remove_secrets(id);
+                }
+            });
+            if !has_stopped {
+                parts.await;
+            }
+            let _ended_or_panicked = ended.await;
+            // Whoever takes over need not wait until this server is missed.
+            self.store.hand_over().await;
+            self.stop_leading.cancel();
+            if !self.leading.is_finished() {
+                let _ended = tokio::time::timeout(LAST_COMMIT, self.leading).await;
+            }
+            drop(self.seats);
+            self.store.close().await;
+        })
+    }
+}

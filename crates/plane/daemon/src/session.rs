@@ -1,0 +1,137 @@
+//! Connects a server's own worker to the leader, in-process or over the network.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_cluster::ClusterListener;
+use prism_control::{Control, Seat, Seats};
+use prism_protocol::NodeService;
+use prism_transport::{carry_greeted, greet_control};
+use prism_types::NodeId;
+use prism_worker::Worker;
+use tokio_util::sync::CancellationToken;
+
+use crate::node::Vital;
+use crate::way::Way;
+
+/// Between two sessions: a refused greeting must not spin.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How often a worker that opens is said to be there.
+const BEAT: Duration = Duration::from_secs(1);
+
+/// Joins worker and leader, again and again until the node stops: a session may end because one end did not keep up, or because
+/// another server leads.
+pub(crate) async fn keep(mut seats: Seats, way: Way, mut worker: Worker, stop: CancellationToken) {
+    let _vital = Vital("the worker's session");
+    let service = worker.service();
+    while !stop.is_cancelled() {
+        let pause = match (seats.look(), way.listener()) {
+            (Seat::Here(control), _) => {
+                here(&seats, control, &mut worker, service.clone(), &stop).await;
+                PAUSE
+            }
+            (Seat::There(leader), Some(listener)) => {
+                there(
+                    &seats,
+                    &listener,
+                    &leader,
+                    &mut worker,
+                    service.clone(),
+                    &stop,
+                )
+                .await;
+                PAUSE
+            }
+            _ => Duration::MAX,
+        };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = seats.changed() => {}
+            () = stop.cancelled() => {}
+        }
+    }
+}
+
+/// Tells the leader in this process that the worker in it is there, until that has its session. On a slow machine a worker takes longer
+/// to open than its lease lasts, and what it runs would be given up and run again.
+pub(crate) async fn hold_lease_until_session(seats: Seats, node: NodeId) {
+    while let Some(control) = seats.here() {
+        if control.readings(node).is_some() {
+            return;
+        }
+        control.note_there(node);
+        tokio::time::sleep(BEAT).await;
+    }
+}
+
+/// With the leader in this process.
+async fn here(
+    seats: &Seats,
+    control: Control,
+    worker: &mut Worker,
+    service: Arc<dyn NodeService>,
+    stop: &CancellationToken,
+) {
+    let (control_end, worker_end) = prism_protocol::pair();
+    let seats = seats.clone();
+    let given_up = stop.clone();
+    let other = tokio::spawn(async move {
+        tokio::select! {
+            // Without a majority its last reports are never taken; they are told again at the next start.
+            () = async { given_up.cancelled().await; tokio::time::sleep(BEAT * 2).await } => {}
+            served = control.serve_worker(control_end, service) => if let Err(e) = served {
+                tracing::error!(error = %e, "the worker's session was refused");
+            },
+            () = seats.over(&control) => {}
+        }
+    });
+    worker.run(worker_end, stop.clone()).await;
+    let _ended_or_panicked = other.await;
+}
+
+/// With the leader on another server.
+async fn there(
+    seats: &Seats,
+    listener: &ClusterListener,
+    leader: &str,
+    worker: &mut Worker,
+    service: Arc<dyn NodeService>,
+    stop: &CancellationToken,
+) {
+    let dialling = async {
+        let dialled = listener.dial_session(leader).await;
+        let dialled = dialled.map_err(|why| why.to_string())?;
+        let greeted = greet_control(dialled.stream).await;
+        greeted
+            .inspect(
+                |_| tracing::info!(server = %dialled.peer.holder.id, "connected to the leader"),
+            )
+            .map_err(|why| why.to_string())
+    };
+    let greeted = tokio::select! {
+        greeted = dialling => greeted,
+        () = stop.cancelled() => return,
+    };
+    let greeted = match greeted {
+        Ok(greeted) => greeted,
+        Err(why) => return tracing::debug!(why, "no session with the leader yet"),
+    };
+    let (far, mut end) = prism_protocol::pair();
+    end.resumes = greeted.resumes();
+    let carried = tokio::spawn(carry_greeted(greeted, far, service));
+    let mut seats = seats.clone();
+    let over = async {
+        while matches!(seats.look(), Seat::There(now) if now == leader) {
+            seats.changed().await;
+        }
+    };
+    let mut running = std::pin::pin!(worker.run(end, stop.clone()));
+    tokio::select! {
+        () = &mut running => carried.abort(),
+        () = over => {
+            // Its end of the link closes, and with it the session.
+            carried.abort();
+            running.await;
+        }
+    }
+}

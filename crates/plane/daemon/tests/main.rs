@@ -1,0 +1,9 @@
+//! Integration tests of `prism-daemon`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+#[path = "../../../engine/raft/tests/net/mod.rs"]
+mod net;
+
+mod labels;
+mod resume;

@@ -1,6 +1,0 @@
-//! Integration tests of `prism-identity`, linked into one program.
-
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
-mod issued;
-mod trust;

@@ -1,9 +1,0 @@
-//! Integration tests of `prism-node`, linked into one program.
-
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
-#[path = "../../../engine/raft/tests/net/mod.rs"]
-mod net;
-
-mod labels;
-mod resume;

@@ -122,6 +122,7 @@ const PURE: &[&str] = &[
     "granit-parser",
     "postcard",
     "proptest",
+    "rmp-serde",
     "serde",
     "serde_json",
     "sha2",

@@ -16,6 +16,7 @@ mod keyed;
 mod lease;
 mod marker;
 mod name;
+pub mod named;
 mod net;
 pub mod offer;
 mod quantity;

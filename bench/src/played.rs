@@ -10,7 +10,7 @@ use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_api::MemberRole;
 use prism_cluster::{Joining, Membership, dial_session, join};
 use prism_pki::{JoinToken, Key};
-use prism_protocol::{Hello, NodeFacts, NodeService, Readings, ToControl, WorkerEnd, pair};
+use prism_protocol::{Hello, NodeFacts, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_runtime::Runtime;
 use prism_runtime_kit::{NoFiles, Noop};
 use prism_transport::carry_worker;
@@ -56,7 +56,7 @@ pub struct Played {
     /// One for each.
     pub live: Vec<tokio::task::JoinHandle<()>>,
     /// What would answer for a sandbox of theirs; nobody asks.
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     _dir: tempfile::TempDir,
 }
 

@@ -512,7 +512,7 @@ fn every_code_is_met_by_a_test() {
         .collect();
     // Unit tests of the crate that turns errors into answers.
     tests.extend(fs::read_to_string(
-        root.join("crates/plane/gateway/src/refuse.rs"),
+        root.join("crates/plane/gateway/src/api_error.rs"),
     ));
     let met = |code: &str, name: &str| {
         let camel: String = name

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use common::*;
 use prism_sim::rng::Rng;
 use prism_spec::{JobSpec, SandboxSpec};
-use prism_state::{Command, Quota, Retention, Sight, Subject};
+use prism_state::{Command, Quota, Retention, Subject, Visibility};
 use prism_types::{Id, JobId, Millis, Name, TimeMs};
 
 const DAY: u64 = Millis::DAY.0;
@@ -70,24 +70,24 @@ impl Team {
 
     /// Asks for these ids and all names, as one who sees its namespace only.
     fn check_answers(&self, w: &World, ids: impl Iterator<Item = Id>) {
-        let (state, sight) = (&w.state, Sight::of(&self.name));
+        let (state, visibility) = (&w.state, Visibility::of(&self.name));
         let names = (0..5).map(|n| format!("job-{n}")).chain(["box".to_owned()]);
         for text in ids.map(|id| id.to_string()).chain(names) {
             let found = [
                 state
-                    .job_called(&text, &sight)
+                    .job_called(&text, &visibility)
                     .ok()
                     .flatten()
                     .map(|job| job.id().0),
                 state
-                    .find_removed("job", &text, &sight)
+                    .find_removed("job", &text, &visibility)
                     .map(|removed| removed.id),
                 state
-                    .find_kept_sandbox(&text, &sight)
+                    .find_kept_sandbox(&text, &visibility)
                     .ok()
                     .map(|sandbox| sandbox.id.0),
                 state
-                    .last_sandbox(&text, &sight)
+                    .last_sandbox(&text, &visibility)
                     .map(|sandbox| sandbox.id.0),
             ];
             assert!(
@@ -107,8 +107,10 @@ impl Team {
         let is_young = |at: TimeMs| at.0 + self.days * DAY > w.now.0;
         self.jobs.retain(|(_, ended)| is_young(*ended));
         self.jobs.drain(..self.jobs.len().saturating_sub(self.most));
-        let (state, sight) = (&w.state, Sight::of(&self.name));
-        let listed = state.jobs().filter(|job| sight.sees(&job.spec().namespace));
+        let (state, visibility) = (&w.state, Visibility::of(&self.name));
+        let listed = state
+            .jobs()
+            .filter(|job| visibility.sees(&job.spec().namespace));
         assert!(
             listed
                 .map(|job| job.id())
@@ -117,7 +119,7 @@ impl Team {
         for event in w
             .events()
             .iter()
-            .filter(|event| state.shows_event(&sight, event))
+            .filter(|event| state.shows_event(&visibility, event))
         {
             let id = match event.subject {
                 Subject::Job(id) | Subject::Task(id, _) => id.0,

@@ -18,7 +18,7 @@ pub use message::{
     TaskMetric, TaskOutcome, ToControl, ToWorker, WorkerEnd, pair,
 };
 pub use node::{
-    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeService,
+    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeRpc,
     SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};

@@ -26,7 +26,7 @@ pub struct ExecRequest {
     pub env: Vec<(String, String)>,
     /// Working directory; `/work` by default.
     pub cwd: Option<String>,
-    /// Whether standard input stays open for [`NodeService::exec_input`].
+    /// Whether standard input stays open for [`NodeRpc::exec_input`].
     pub stdin: bool,
     /// Rows and columns of the terminal to allocate, if any.
     pub tty: Option<(u16, u16)>,
@@ -128,7 +128,7 @@ pub type NodeError = Rejection;
 
 /// The RPC interface of a node. Errors are [`Rejection`]s with the reason `not_found`, `invalid`,
 /// `wrong_state`, `unsupported` or `internal`.
-pub trait NodeService: Send + Sync + 'static {
+pub trait NodeRpc: Send + Sync + 'static {
     /// Starts an exec, or finds the one with this ID. Returns once it is running or has failed to
     /// start.
     fn exec(

@@ -22,7 +22,7 @@ const AWAITED_MAX: usize = 16;
 
 /// Who gives way.
 #[derive(Clone, Copy)]
-struct Givers<'p> {
+struct YieldingJobs<'p> {
     parts: &'p BTreeMap<JobId, Part>,
     urgency: &'p crate::urgency::Urgency<'p>,
     /// All that are not more urgent, and not only those that have to.
@@ -43,11 +43,15 @@ pub(crate) fn claim<'a>(
     let waited = state.time().since(share.job.seen().waits_since());
     let short = Some(Millis(waited.0 / SHORTER)).filter(|short| *short >= SHORT_MIN);
     let could = |(n, slot): (usize, &Slot<'a>), all: bool| {
-        if slot.claimed.is_some() || need.misfit(slot.node, Some(&slot.view)).is_some() {
+        if slot.claimed.is_some()
+            || need
+                .infeasible_reason(slot.node, Some(&slot.view))
+                .is_some()
+        {
             return None;
         }
         let lanes = |within| {
-            let who = Givers {
+            let who = YieldingJobs {
                 parts,
                 urgency: &pool.urgency,
                 all,
@@ -113,7 +117,12 @@ fn await_ends(
 }
 
 /// The room of a node once others have given way there.
-fn reclaimable(state: &State, slot: &Slot<'_>, share: &Share<'_>, who: Givers<'_>) -> Resources {
+fn reclaimable(
+    state: &State,
+    slot: &Slot<'_>,
+    share: &Share<'_>,
+    who: YieldingJobs<'_>,
+) -> Resources {
     let no = slot.node.record().no;
     let mut room = slot.free;
     for (id, lanes) in slot.node.lanes() {

@@ -315,7 +315,7 @@ fn dropped(
             None => why,
         });
     }
-    if let Some(why) = need.misfit(node, view).or(too_small) {
+    if let Some(why) = need.infeasible_reason(node, view).or(too_small) {
         return Some(why);
     }
     let wants = need.resources;

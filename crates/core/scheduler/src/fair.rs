@@ -26,7 +26,11 @@ pub(crate) fn parts(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> BTre
         let need = share.need();
         let on = |(slot, room): (&Slot<'_>, &Resources)| {
             let lanes = need.resources.times_in(room, 100_000);
-            (lanes > 0 && need.misfit(slot.node, Some(&slot.view)).is_none()).then_some(lanes)
+            (lanes > 0
+                && need
+                    .infeasible_reason(slot.node, Some(&slot.view))
+                    .is_none())
+            .then_some(lanes)
         };
         let usable = pool.slots.iter().zip(&rooms).filter_map(on);
         let usable = usable.fold(0, u32::saturating_add);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use prism_spec::{ImageRef, IsolationSpec};
-use prism_state::{Job, Node, NodeMisfit, Phase, State, lacks, misfit};
+use prism_state::{Job, Node, NodeMisfit, Phase, State, infeasible_reason, lacks};
 use prism_types::{FailureCause, JobId, NodeId, NodeNo, Resources, TimeMs};
 
 use crate::{Config, NodeView, Score, Weights};
@@ -92,11 +92,15 @@ impl<'a> Need<'a> {
 
     /// Whether a node could run it if nothing else were there.
     pub(crate) fn fits_empty(&self, node: &Node, view: Option<&NodeView>) -> bool {
-        self.limit.fits(&node.record().capacity) && self.misfit(node, view).is_none()
+        self.limit.fits(&node.record().capacity) && self.infeasible_reason(node, view).is_none()
     }
 
     /// Why a node can never run it, room left aside.
-    pub(crate) fn misfit(&self, node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
+    pub(crate) fn infeasible_reason(
+        &self,
+        node: &Node,
+        view: Option<&NodeView>,
+    ) -> Option<NodeMisfit> {
         if self.single && view.is_some_and(|view| !view.leases) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support single-instance leases",
@@ -113,7 +117,7 @@ impl<'a> Need<'a> {
             return Some(NodeMisfit::other(format!("is excluded: {why}")));
         }
         match self.job {
-            Some(job) => misfit(record, job.spec()),
+            Some(job) => infeasible_reason(record, job.spec()),
             None => lacks(record, self.image, self.isolation)
                 .or_else(|| prism_state::lacks_attached(record, self.attached)),
         }

@@ -33,7 +33,10 @@ pub(crate) fn left_out(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId,
     let need = Need::of(state, job);
     let is_out = |(_, node): &(JobId, NodeId)| {
         let slot = slot_of(state, pool, *node).map(|slot| &pool.slots[slot]);
-        slot.is_some_and(|slot| need.misfit(slot.node, Some(&slot.view)).is_some())
+        slot.is_some_and(|slot| {
+            need.infeasible_reason(slot.node, Some(&slot.view))
+                .is_some()
+        })
     };
     all(state, pool, job).into_iter().filter(is_out).collect()
 }

@@ -130,7 +130,7 @@ fn send_ahead(pool: &mut Pool<'_>, share: &mut Share<'_>, left: &mut u32) {
         let target = &pool.slots[slot];
         let fits = share
             .need()
-            .misfit(target.node, Some(&target.view))
+            .infeasible_reason(target.node, Some(&target.view))
             .is_none();
         if !fits || target.awaited_by.is_some() || !target.is_for(Some(share.job.id())) {
             continue;

@@ -482,7 +482,7 @@ proptest! {
             }
             let waits = |job: &&Job| job.lanes_left() > 0;
             for node in w.state.nodes() {
-                let runs = |job: &Job| misfit(node.record(), job.spec()).is_none();
+                let runs = |job: &Job| infeasible_reason(node.record(), job.spec()).is_none();
                 let fits = |job: &Job| runs(job) && job.spec().resources.fits(&node.free());
                 let claims = |job: &Job| {
                     runs(job) && !fits(job) && job.spec().resources.fits(&node.record().capacity)

@@ -2,7 +2,7 @@
 
 use prism_types::{Id, TimeMs};
 
-use crate::{KEY_MEMORY, RemovedKind, RemovedRecord, Sight, State};
+use crate::{KEY_MEMORY, RemovedKind, RemovedRecord, State, Visibility};
 
 impl State {
     /// When a request was carried out under this key, if that is remembered.
@@ -12,8 +12,8 @@ impl State {
     }
 
     /// The job that had a name then; it may be removed by now.
-    pub fn job_as_of(&self, name: &str, sight: &Sight, then: TimeMs) -> Option<Id> {
-        let namespace = &self.find_job(name, sight).ok()?.spec().namespace;
+    pub fn job_as_of(&self, name: &str, visibility: &Visibility, then: TimeMs) -> Option<Id> {
+        let namespace = &self.find_job(name, visibility).ok()?.spec().namespace;
         let mut named = self
             .jobs()
             .filter(|job| job.spec().name.as_str() == name && job.spec().namespace == *namespace);
@@ -34,11 +34,11 @@ impl State {
     }
 
     /// The sandbox that had a name then.
-    pub fn sandbox_as_of(&self, name: &str, sight: &Sight, then: TimeMs) -> Option<Id> {
+    pub fn sandbox_as_of(&self, name: &str, visibility: &Visibility, then: TimeMs) -> Option<Id> {
         let now = &self
-            .find_sandbox(name, sight)
+            .find_sandbox(name, visibility)
             .ok()
-            .or_else(|| self.last_sandbox(name, sight))?
+            .or_else(|| self.last_sandbox(name, visibility))?
             .spec;
         let mut named = self.sandboxes().filter(|it| {
             it.spec

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::codec::{Corrupt, decode_event};
-use crate::{Command, HistoryRecord, MetaRecord, State, Subject, Whom};
+use crate::{Command, DenyTarget, HistoryRecord, MetaRecord, State, Subject};
 
 /// Who asks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,8 +233,8 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::RemoveNamespace { name } => namespace(name),
         Command::SetWebhook(new) => namespace(&new.namespace),
         Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
-            Whom::Node(id) => (Subject::Node(*id), None),
-            Whom::Certificate(_) => (Subject::Cluster, None),
+            DenyTarget::Node(id) => (Subject::Node(*id), None),
+            DenyTarget::Certificate(_) => (Subject::Cluster, None),
         },
         Command::NoteServer { id, .. } | Command::RetireServer { id, .. } => {
             (Subject::Node(*id), None)

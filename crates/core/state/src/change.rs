@@ -8,9 +8,9 @@ use prism_types::{Id, JobId, Name, NodeId, NodeNo, Reason, SandboxId, TaskRef, T
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BeamRecord, Block, DeniedRecord, EventRecord, GossipRecord, JobRecord, JoinTokenRecord,
-    KeyRecord, MemberRecord, MetaRecord, NamespaceRecord, NodeRecord, ResultRecord, RotationRecord,
-    SandboxRecord, ServerRecord, SweepRecord, TokenRecord, Whom,
+    BeamRecord, Block, DeniedRecord, DenyTarget, EventRecord, GossipRecord, JobRecord,
+    JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord, NamespaceRecord, NodeRecord,
+    ResultRecord, RotationRecord, SandboxRecord, ServerRecord, SweepRecord, TokenRecord,
 };
 
 /// Outcome of [`crate::decide`].
@@ -108,7 +108,7 @@ pub enum Change {
     /// `denied/WHOM`.
     Denied(DeniedRecord),
     /// `denied/WHOM` removed.
-    DeniedRemoved(Whom),
+    DeniedRemoved(DenyTarget),
     /// `rotation/root`.
     Rotation(Box<RotationRecord>),
     /// `gossip`.

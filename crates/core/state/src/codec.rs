@@ -10,7 +10,7 @@ use prism_types::{Keyed, MilliGpu, is_default, offer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::old::Renewed;
+use crate::legacy_records::LegacyRecord;
 use crate::{
     Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
     ResultRecord, Retention, SandboxRecord, StoredJob, TokenRecord, key,
@@ -60,12 +60,12 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// A record in its second form.
-pub(crate) fn pack_renewed<T: Renewed>(value: &T) -> Vec<u8> {
+pub(crate) fn pack_renewed<T: LegacyRecord>(value: &T) -> Vec<u8> {
     pack_as(SECOND, value)
 }
 
 /// A record whose second form has so many fields `more`: in the first unless one `says` something, so that earlier servers read it.
-fn pack_earliest<T: Renewed>(value: &T, more: usize, says: bool) -> Vec<u8> {
+fn pack_earliest<T: LegacyRecord>(value: &T, more: usize, says: bool) -> Vec<u8> {
     if says {
         return pack_renewed(value);
     }
@@ -166,7 +166,7 @@ pub(crate) fn unpack<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T,
 }
 
 /// A record in its second form or its first.
-pub(crate) fn unpack_renewed<T: Renewed>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
+pub(crate) fn unpack_renewed<T: LegacyRecord>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
     match value.split_first() {
         Some((&SECOND, body)) => read(key, body),
         _ => read_with(key, body_of(key, value)?, |from| T::read_first(from)),

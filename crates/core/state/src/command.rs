@@ -11,8 +11,8 @@ use prism_types::{
 };
 
 use crate::{
-    GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, NodeFacts, Origin, OutputRef, Quota,
-    RemovedRecord, Retention, Role, RootRecord, Subject, Whom,
+    DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, NodeFacts, Origin,
+    OutputRef, Quota, RemovedRecord, Retention, Role, RootRecord, Subject,
 };
 
 /// Longest result of a task in bytes; longer ones are refused as a whole and the task has none.
@@ -379,14 +379,14 @@ pub enum Command {
     /// Keeps somebody out.
     Deny {
         /// Who.
-        whom: Whom,
+        whom: DenyTarget,
         /// Why, for people; 1 to 400 bytes.
         why: String,
     },
     /// Ends that.
     Allow {
         /// Who.
-        whom: Whom,
+        whom: DenyTarget,
     },
     /// Begins to change the cluster's root.
     Rotate {

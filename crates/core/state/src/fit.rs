@@ -43,7 +43,7 @@ impl fmt::Display for NodeMisfit {
 }
 
 /// Why `node` can never run a task of a job, for people; `None` if it can.
-pub fn misfit(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
+pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
     if !spec.volumes.is_empty() && !node.allow_plain {
         return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }

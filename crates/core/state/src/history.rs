@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque, vec_deque};
 use prism_types::{Millis, Name, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, EventRecord, MetaRecord, Sight, State, Subject, audit_digest};
+use crate::{Change, EventRecord, MetaRecord, State, Subject, Visibility, audit_digest};
 
 /// Events in one ring, and the newest of all that are kept in any case.
 const EVENTS_MAX: u64 = 10_000;
@@ -132,10 +132,10 @@ impl State {
     pub const RESTORE_STEP: u64 = 1_000_000_000;
 
     /// What was removed of the events that somebody sees, or of those of the namespace where they look.
-    pub fn removed_events(&self, sight: &Sight) -> Option<RemovedEvents> {
+    pub fn removed_events(&self, visibility: &Visibility) -> Option<RemovedEvents> {
         let is_seen = |namespace: &Option<Name>| match namespace {
-            Some(namespace) => sight.looks_in(namespace),
-            None => *sight == Sight::everything(),
+            Some(namespace) => visibility.looks_in(namespace),
+            None => *visibility == Visibility::everything(),
         };
         let mut sum = RemovedEvents::default();
         let seen = self.history.removed.iter().filter(|(of, _)| is_seen(of));
@@ -154,13 +154,16 @@ impl State {
 
     /// Whether an event is there for somebody. Who sees all and looks everywhere has the cluster's too, and those of removed namespaces;
     /// others have none of an earlier namespace of the same name.
-    pub fn shows_event(&self, sight: &Sight, event: &EventRecord) -> bool {
-        let name = event.namespace.as_ref().filter(|name| sight.looks_in(name));
+    pub fn shows_event(&self, visibility: &Visibility, event: &EventRecord) -> bool {
+        let name = event
+            .namespace
+            .as_ref()
+            .filter(|name| visibility.looks_in(name));
         let from = name.map(|name| self.namespace(name).map(|n| n.events_from));
         match from {
             Some(Some(from)) if from <= event.seq => true,
-            Some(None) => sight.only.is_none(),
-            _ => *sight == Sight::everything(),
+            Some(None) => visibility.only.is_none(),
+            _ => *visibility == Visibility::everything(),
         }
     }
 

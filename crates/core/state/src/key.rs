@@ -2,7 +2,7 @@
 
 use prism_types::{Id, JobId, Name, NodeId, NodeNo, SandboxId, TokenId};
 
-use crate::Whom;
+use crate::DenyTarget;
 
 pub(crate) const META: &str = "meta";
 pub(crate) const GOSSIP: &str = "gossip";
@@ -62,10 +62,10 @@ pub(crate) fn server(id: NodeId) -> String {
     format!("servers/{id}")
 }
 
-pub(crate) fn denied(whom: Whom) -> String {
+pub(crate) fn denied(whom: DenyTarget) -> String {
     match whom {
-        Whom::Node(id) => format!("denied/node-{id}"),
-        Whom::Certificate(sha) => {
+        DenyTarget::Node(id) => format!("denied/node-{id}"),
+        DenyTarget::Certificate(sha) => {
             let hex: String = sha.iter().map(|byte| format!("{byte:02x}")).collect();
             format!("denied/certificate-{hex}")
         }

@@ -18,13 +18,14 @@ mod fit;
 mod history;
 mod invariant;
 mod job;
+mod job_stats;
 mod key;
+mod legacy_records;
 mod load;
 mod member;
 mod namespace;
 mod node;
 mod node_failures;
-mod old;
 mod owner;
 pub mod quorum;
 mod ranges;
@@ -33,11 +34,10 @@ mod retention;
 mod rotation;
 mod sandbox;
 mod secret;
-mod seen;
-mod sight;
 mod state;
 mod sweep;
 mod view;
+mod visibility;
 mod webhook;
 
 pub use audit::{AUDIT_PREFIX, Actor, Audit, AuditCheck, Broken, Checked, Origin, audit_digest};
@@ -57,14 +57,15 @@ pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
     answered, decide, is_restorable, propose, reaches_node, restore,
 };
-pub use fit::{NodeMisfit, has_image, lacks, lacks_attached, misfit};
+pub use fit::{NodeMisfit, has_image, infeasible_reason, lacks, lacks_attached};
 pub use history::{HistoryRecord, RemovedEvents};
 pub use job::Job;
+pub use job_stats::Seen;
 pub use key::{
     blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, results_prefix,
 };
 pub use member::{
-    DeniedRecord, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, ServerRecord, Whom,
+    DeniedRecord, DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, ServerRecord,
 };
 pub use namespace::{NamespaceRecord, Quota, Room, Usage};
 pub use node::Node;
@@ -78,9 +79,8 @@ pub use record::{
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use secret::SecretRecord;
-pub use seen::Seen;
-pub use sight::Sight;
 pub use state::{Queued, State};
 pub use sweep::Sweep;
 pub use view::{Desired, DesiredJob, DesiredSandbox, DesiredTask, TaskView};
+pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};

@@ -94,14 +94,14 @@ pub struct GossipRecord {
 
 /// Somebody who is kept out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Whom {
+pub enum DenyTarget {
     /// A node, whatever it shows; of a server, also all that it signed.
     Node(NodeId),
     /// Whoever shows a certificate with this SHA-256.
     Certificate([u8; 32]),
 }
 
-impl fmt::Display for Whom {
+impl fmt::Display for DenyTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(id) => write!(f, "node {id}"),
@@ -117,7 +117,7 @@ impl fmt::Display for Whom {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeniedRecord {
     /// Who.
-    pub whom: Whom,
+    pub whom: DenyTarget,
     /// Why, for people.
     pub why: String,
     /// Since when.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use prism_types::{Millis, Name, NodeId, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{MemberRecord, State, Whom};
+use crate::{DenyTarget, MemberRecord, State};
 
 /// How long a rotation takes at most: the day that a member's certificate is good, and what clocks may differ by. Whoever was away for
 /// longer has no certificate any more that is good.
@@ -74,7 +74,7 @@ impl State {
         rotation: &'a RotationRecord,
     ) -> impl Iterator<Item = &'a MemberRecord> {
         self.members()
-            .filter(|m| !rotation.moved.contains(&m.id) && !self.is_denied(&Whom::Node(m.id)))
+            .filter(|m| !rotation.moved.contains(&m.id) && !self.is_denied(&DenyTarget::Node(m.id)))
     }
 
     /// Whether the rotation that is under way can end: nobody is waited for, or for too long.

@@ -8,8 +8,8 @@ use prism_types::{Id, JobId, Name, NodeId, NodeNo, Resources, SandboxId, TimeMs,
 
 use crate::namespace::Namespaces;
 use crate::{
-    DeniedRecord, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord, Node,
-    SandboxRecord, ServerRecord, TokenRecord, Usage, Whom,
+    DeniedRecord, DenyTarget, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord,
+    MetaRecord, Node, SandboxRecord, ServerRecord, TokenRecord, Usage,
 };
 
 /// The replicated state.
@@ -24,7 +24,7 @@ pub struct State {
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
     pub(crate) members: BTreeMap<NodeId, MemberRecord>,
     pub(crate) servers: BTreeMap<NodeId, ServerRecord>,
-    pub(crate) denied: BTreeMap<Whom, DeniedRecord>,
+    pub(crate) denied: BTreeMap<DenyTarget, DeniedRecord>,
     pub(crate) rotation: Option<crate::RotationRecord>,
     pub(crate) gossip: Option<GossipRecord>,
     pub(crate) keys: BTreeMap<Arc<str>, KeyRecord>,

@@ -320,7 +320,7 @@ impl State {
     }
 
     /// Whether somebody is kept out.
-    pub fn is_denied(&self, whom: &crate::Whom) -> bool {
+    pub fn is_denied(&self, whom: &crate::DenyTarget) -> bool {
         self.denied.contains_key(whom)
     }
 

@@ -212,14 +212,14 @@ fn who_is_removed_or_denied_stays_out_until_allowed() {
         w.err(Command::Join(join_of(1, 0))).reason,
         Reason::Forbidden
     );
-    let whom = Whom::Node(node_id(1));
+    let whom = DenyTarget::Node(node_id(1));
     w.ok(Command::Allow { whom });
     w.ok(Command::Join(join_of(1, 0)));
     w.check();
     let gone = w.err(Command::RemoveMember { id: node_id(7) });
     assert_eq!(gone.reason, Reason::NotFound);
     assert_eq!(w.err(Command::Allow { whom }).reason, Reason::NotFound);
-    let certificate = Whom::Certificate([0xab; 32]);
+    let certificate = DenyTarget::Certificate([0xab; 32]);
     for _ in 0..2 {
         w.ok(Command::Deny {
             whom: certificate,
@@ -424,8 +424,8 @@ proptest! {
                 }),
                 Step::Revoke(n) => Command::RevokeJoinToken { id: token_id(n) },
                 Step::Remove(n) => Command::RemoveMember { id: node_id(n) },
-                Step::Deny(n) => Command::Deny { whom: Whom::Node(node_id(n)), why: "no".into() },
-                Step::Allow(n) => Command::Allow { whom: Whom::Node(node_id(n)) },
+                Step::Deny(n) => Command::Deny { whom: DenyTarget::Node(node_id(n)), why: "no".into() },
+                Step::Allow(n) => Command::Allow { whom: DenyTarget::Node(node_id(n)) },
                 Step::Hours(hours) => {
                     w.now = w.now.after(Millis(hours * HOUR.0));
                     Command::Tick
@@ -438,7 +438,7 @@ proptest! {
             match (&command, done) {
                 (Command::CreateJoinToken(new), Ok(_)) => *made.entry(new.id).or_default() += new.uses,
                 (Command::Join(join), Ok(_)) => {
-                    let whom = Whom::Node(join.node);
+                    let whom = DenyTarget::Node(join.node);
                     prop_assert!(w.state.denied().all(|d| d.whom != whom), "it is kept out");
                     let now = w.state.member(join.node).unwrap();
                     prop_assert_eq!((now.key, &now.name), (join.key, &join.name));

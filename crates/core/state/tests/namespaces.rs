@@ -230,30 +230,36 @@ fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
         Reason::Conflict
     );
     let job = w.submit(1, within("team", array(1)));
-    let sight = |only: &[&str], within: Option<&str>| Sight {
+    let visibility = |only: &[&str], within: Option<&str>| Visibility {
         only: (!only.is_empty()).then(|| only.iter().map(|n| name(n)).collect()),
         within: within.map(name),
     };
-    let sandbox = |text: &str, s: &Sight| {
+    let sandbox = |text: &str, s: &Visibility| {
         let found = w.state.find_sandbox(text, s);
         found.map(|b| b.id).map_err(|why| (why.reason, why.message))
     };
-    assert_eq!(sandbox("box", &sight(&["team"], None)), Ok(sandbox_id(1)));
     assert_eq!(
-        sandbox("box", &sight(&["default"], None)),
+        sandbox("box", &visibility(&["team"], None)),
+        Ok(sandbox_id(1))
+    );
+    assert_eq!(
+        sandbox("box", &visibility(&["default"], None)),
         Ok(sandbox_id(2))
     );
-    assert_eq!(sandbox("box", &sight(&[], Some("team"))), Ok(sandbox_id(1)));
-    let (reason, message) = sandbox("box", &Sight::everything()).unwrap_err();
+    assert_eq!(
+        sandbox("box", &visibility(&[], Some("team"))),
+        Ok(sandbox_id(1))
+    );
+    let (reason, message) = sandbox("box", &Visibility::everything()).unwrap_err();
     assert_eq!(reason, Reason::Conflict);
     assert!(message.contains("default and team"), "{message}");
     // By id it is found wherever names are looked up, and only where it is seen.
     let id = sandbox_id(1).to_string();
     assert_eq!(
-        sandbox(&id, &sight(&[], Some("default"))),
+        sandbox(&id, &visibility(&[], Some("default"))),
         Ok(sandbox_id(1))
     );
-    let other = sight(&["default"], None);
+    let other = visibility(&["default"], None);
     let hidden = w.state.find_job(&job.to_string(), &other).unwrap_err();
     let unknown = w
         .state
@@ -264,10 +270,14 @@ fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
     // No hint tells a name of another namespace.
     let near = w.state.find_job("jop", &other).unwrap_err();
     assert!(!near.message.contains("did you mean"), "{}", near.message);
-    assert!(w.state.find_job("job", &sight(&["team"], None)).is_ok());
     assert!(
         w.state
-            .find_job("job", &sight(&[], Some("default")))
+            .find_job("job", &visibility(&["team"], None))
+            .is_ok()
+    );
+    assert!(
+        w.state
+            .find_job("job", &visibility(&[], Some("default")))
             .is_err()
     );
     let hidden = w.state.find_namespace("team", &other).unwrap_err();

@@ -43,7 +43,7 @@ fn left(w: &World) -> Vec<u64> {
 
 fn told(w: &World, text: &str) -> String {
     w.state
-        .find_job(text, &Sight::everything())
+        .find_job(text, &Visibility::everything())
         .unwrap_err()
         .message
 }

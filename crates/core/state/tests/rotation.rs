@@ -143,7 +143,7 @@ fn nobody_waits_for_those_who_are_kept_out_or_have_gone() {
     w.ok(rotate(1, 2, false));
     w.ok(moved(2, &[0, 1]));
     w.ok(Command::Deny {
-        whom: Whom::Node(node_id(2)),
+        whom: DenyTarget::Node(node_id(2)),
         why: "stolen".to_owned(),
     });
     assert_eq!(waiting(&w), ["w3"]);

@@ -14,6 +14,7 @@ mod id;
 mod inside;
 mod keyed;
 mod lease;
+mod legacy_decode;
 mod marker;
 mod name;
 pub mod named;
@@ -24,7 +25,6 @@ mod reason;
 mod report;
 mod resources;
 mod scope;
-mod shorter;
 mod states;
 mod telling;
 mod time;
@@ -42,6 +42,7 @@ pub use id::{
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
 pub use keyed::{Detached, Keyed, is_default};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
+pub use legacy_decode::without_last;
 pub use marker::{MessageMarker, is_missing_mount, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
@@ -50,7 +51,6 @@ pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, may_lack_work, signal_text};
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
-pub use shorter::without_last;
 pub use states::{JobState, NodeState, SandboxState, TaskState};
 pub use telling::{
     NO_MEMORY, error_in_output, passed_error, since_error, telling, telling_line, telling_with,

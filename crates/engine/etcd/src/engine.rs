@@ -53,7 +53,7 @@ pub(crate) struct Lease {
 
 /// What this server has of the leadership.
 #[derive(Debug, Default)]
-pub(crate) struct Reign {
+pub(crate) struct LeaderTerm {
     pub(crate) held: Option<Held>,
     pub(crate) lease: Option<Lease>,
     /// Why the last one ended.
@@ -79,7 +79,7 @@ pub(crate) struct Engine {
     /// This process, among all that ever wrote.
     pub(crate) writer: u64,
     numbers: AtomicU64,
-    pub(crate) reign: Mutex<Reign>,
+    pub(crate) leader_term: Mutex<LeaderTerm>,
     pub(crate) mode: watch::Sender<Mode>,
     pub(crate) seat: watch::Sender<Option<Seat>>,
     /// Proposals sent, and of these answered: between the two others may know more than this server.
@@ -129,7 +129,7 @@ impl Engine {
             config,
             writer: u64::from_le_bytes(writer),
             numbers: AtomicU64::new(1),
-            reign: Mutex::default(),
+            leader_term: Mutex::default(),
             mode: watch::Sender::new(Mode::Follow),
             seat: watch::Sender::new(seat),
             sent: AtomicU64::new(0),
@@ -148,26 +148,30 @@ impl Engine {
         }
     }
 
-    pub(crate) fn reign(&self) -> MutexGuard<'_, Reign> {
-        self.reign.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn leader_term(&self) -> MutexGuard<'_, LeaderTerm> {
+        self.leader_term
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The leadership, while its lease cannot have ended.
     pub(crate) fn held(&self) -> Option<Held> {
-        let reign = self.reign();
-        let lease = reign.lease.as_ref()?;
-        (boottime() < lease.until).then_some(reign.held).flatten()
+        let leader_term = self.leader_term();
+        let lease = leader_term.lease.as_ref()?;
+        (boottime() < lease.until)
+            .then_some(leader_term.held)
+            .flatten()
     }
 
     /// Ends a leadership here, unless another began since.
     pub(crate) fn depose(&self, fence: u64, why: &str) {
-        let mut reign = self.reign();
-        if reign.held.is_none_or(|held| held.fence != fence) {
+        let mut leader_term = self.leader_term();
+        if leader_term.held.is_none_or(|held| held.fence != fence) {
             return;
         }
-        reign.held = None;
-        reign.ended = Some(why.to_owned());
-        drop(reign);
+        leader_term.held = None;
+        leader_term.ended = Some(why.to_owned());
+        drop(leader_term);
         tracing::warn!(fence, why, "this server is no longer the store leader");
         self.mirror.outdate(fence + 1);
         self.mode.send_replace(Mode::Follow);
@@ -197,7 +201,7 @@ impl Engine {
     /// Who leads instead of this server, for people.
     pub(crate) fn who_leads(&self) -> String {
         let seat = self.seat.borrow().clone();
-        match (seat, &self.reign().ended) {
+        match (seat, &self.leader_term().ended) {
             (Some(seat), _) if seat.writer != self.writer => format!("the leader is {}", seat.name),
             (_, Some(why)) => format!("its leadership ended: {why}"),
             _ => "there is no leader".to_owned(),

@@ -90,7 +90,7 @@ async fn again(engine: &Engine, mode: Mode) -> Result<(), String> {
 
 /// Compares the seat and the number of entries with etcd: a change that a broken watch never told of shows here.
 pub(crate) async fn look(engine: &Engine) -> Result<i64, Fault> {
-    let held = engine.reign().held;
+    let held = engine.leader_term().held;
     let (_, pair) = load::one(&engine.client, &engine.layout.leader).await?;
     let seated = pair.as_ref().map(|pair| pair.mod_revision);
     match held {
@@ -170,7 +170,7 @@ fn seated(engine: &Engine, event: &Event) {
         return;
     }
     // An event of before this leadership says nothing about it.
-    let held = engine.reign().held;
+    let held = engine.leader_term().held;
     if let Some(held) = held.filter(|held| event.kv.mod_revision > held.seated) {
         unseat(engine, held, pair);
     }

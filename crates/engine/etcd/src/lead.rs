@@ -65,7 +65,7 @@ impl Engine {
 
     /// The lease, made anew when there is none that lasts.
     async fn lease(self: &Arc<Self>) -> Result<i64, StoreError> {
-        if let Some(lease) = &self.reign().lease
+        if let Some(lease) = &self.leader_term().lease
             && boottime() < lease.until
         {
             return Ok(lease.id);
@@ -93,13 +93,13 @@ impl Engine {
             keeper: None,
         };
         // The keeper ends when it does not find its lease, so that is there first.
-        let mut reign = self.reign();
-        let before = reign.lease.replace(lease);
+        let mut leader_term = self.leader_term();
+        let before = leader_term.lease.replace(lease);
         let keeper = tokio::spawn(keep(Arc::clone(self), id, granted));
-        if let Some(lease) = &mut reign.lease {
+        if let Some(lease) = &mut leader_term.lease {
             lease.keeper = Some(keeper.abort_handle());
         }
-        drop(reign);
+        drop(leader_term);
         if let Some(keeper) = before.and_then(|lease| lease.keeper) {
             keeper.abort();
         }
@@ -161,7 +161,7 @@ impl Engine {
             batches: Vec::new(),
             parted: Vec::new(),
         };
-        self.reign().held = Some(held);
+        self.leader_term().held = Some(held);
         self.seat.send_replace(Some(seat));
         self.mirror.apply(seated, &entry);
         self.mode.send_replace(Mode::Lead);
@@ -170,7 +170,7 @@ impl Engine {
 
     /// What etcd holds is not what is known here: the feed has to read it.
     fn unsure(&self) {
-        let held = self.reign().held;
+        let held = self.leader_term().held;
         if let Some(held) = held {
             self.depose(held.fence, "a new leadership term may have started");
         }
@@ -219,10 +219,10 @@ impl Engine {
     /// Gives the leadership up, so that others need not wait for its lease to end.
     pub(crate) async fn resign(&self) {
         let lease = {
-            let mut reign = self.reign();
-            let held = reign.held;
-            let lease = reign.lease.take();
-            drop(reign);
+            let mut leader_term = self.leader_term();
+            let held = leader_term.held;
+            let lease = leader_term.lease.take();
+            drop(leader_term);
             if let Some(held) = held {
                 self.depose(held.fence, "it resigned");
             }
@@ -266,7 +266,12 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
             Ok(0) => break "its etcd lease expired".to_owned(),
             Ok(ttl) => {
                 let until = sent + shown(ttl);
-                if let Some(lease) = engine.reign().lease.as_mut().filter(|lease| lease.id == id) {
+                if let Some(lease) = engine
+                    .leader_term()
+                    .lease
+                    .as_mut()
+                    .filter(|lease| lease.id == id)
+                {
                     lease.until = lease.until.max(until);
                 }
                 pause = Pause::default();
@@ -280,11 +285,15 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
         }
     };
     let held = {
-        let mut reign = engine.reign();
-        if reign.lease.as_ref().is_some_and(|lease| lease.id == id) {
-            reign.lease = None;
+        let mut leader_term = engine.leader_term();
+        if leader_term
+            .lease
+            .as_ref()
+            .is_some_and(|lease| lease.id == id)
+        {
+            leader_term.lease = None;
         }
-        reign.held
+        leader_term.held
     };
     if let Some(held) = held {
         engine.depose(held.fence, &why);
@@ -294,17 +303,17 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
 impl Engine {
     /// How long a lease lasts yet; `None` when it is not this server's any more.
     fn lease_left(&self, id: i64) -> Option<Duration> {
-        let reign = self.reign();
-        let lease = reign.lease.as_ref().filter(|lease| lease.id == id)?;
+        let leader_term = self.leader_term();
+        let lease = leader_term.lease.as_ref().filter(|lease| lease.id == id)?;
         Some(lease.until.saturating_sub(boottime()))
     }
 }
 
 /// A task that ends with its store.
 #[derive(Debug)]
-pub(crate) struct Tied(pub(crate) JoinHandle<()>);
+pub(crate) struct AbortOnDrop(pub(crate) JoinHandle<()>);
 
-impl Drop for Tied {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }

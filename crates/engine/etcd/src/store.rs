@@ -15,7 +15,7 @@ use crate::error::OpenError;
 use crate::health::{self, Health};
 use crate::large::{Form, prepared};
 use crate::layout::Layout;
-use crate::lead::Tied;
+use crate::lead::AbortOnDrop;
 use crate::mirror::Mirror;
 use crate::queue::{self, Job};
 use crate::{Config, feed, group, load};
@@ -25,7 +25,7 @@ use crate::{Config, feed, group, load};
 pub struct EtcdStore {
     engine: Arc<Engine>,
     jobs: mpsc::Sender<Job>,
-    _tasks: [Tied; 3],
+    _tasks: [AbortOnDrop; 3],
 }
 
 impl std::fmt::Debug for EtcdStore {
@@ -62,7 +62,7 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenErr
         Ok(Arc::new(EtcdStore {
             engine,
             jobs,
-            _tasks: tasks.map(Tied),
+            _tasks: tasks.map(AbortOnDrop),
         }))
     })
 }
@@ -103,7 +103,7 @@ impl Drop for EtcdStore {
         // Whoever waits for the seat must not wait for a process that only forgot the store.
         if let Some(keeper) = self
             .engine
-            .reign()
+            .leader_term()
             .lease
             .take()
             .and_then(|lease| lease.keeper)

@@ -349,7 +349,7 @@ async fn the_one_that_is_left_becomes_the_only_one_with_all_it_has() {
             servers.stop(server).await;
         }
         let dir = servers.dir.path().join("3");
-        let left = prism_raft::remains(&dir, 3).await.unwrap();
+        let left = prism_raft::open_offline(&dir, 3).await.unwrap();
         let numbers: Vec<u64> = left.servers().iter().map(|s| s.number).collect();
         assert_eq!(numbers, [1, 2, 3]);
         assert!(left.committed() <= left.last() && left.last() >= 40);
@@ -357,14 +357,14 @@ async fn the_one_that_is_left_becomes_the_only_one_with_all_it_has() {
         assert_eq!(left.items("k").unwrap().len(), 40);
         let term = left.term();
         // Looked at only, it is as it was; a running one is not looked at.
-        assert!(prism_raft::remains(&dir, 3).await.is_err());
+        assert!(prism_raft::open_offline(&dir, 3).await.is_err());
         left.close().await;
-        let left = prism_raft::remains(&dir, 3).await.unwrap();
+        let left = prism_raft::open_offline(&dir, 3).await.unwrap();
         assert_eq!(left.term(), term);
         let batch = Batch::new().put("recovered", "yes").delete("k0");
         left.recover(batch).await.unwrap();
         // Twice is once.
-        let again = prism_raft::remains(&dir, 3).await.unwrap();
+        let again = prism_raft::open_offline(&dir, 3).await.unwrap();
         assert_eq!(again.servers().len(), 1);
         again.recover(Batch::new()).await.unwrap();
         let three = servers.start(3).await;
@@ -396,10 +396,12 @@ async fn what_is_no_store_of_this_server_is_not_recovered() {
     drop(one);
     servers.stop(1).await;
     let dir = servers.dir.path();
-    let why = prism_raft::remains(&dir.join("1"), 2).await.unwrap_err();
+    let why = prism_raft::open_offline(&dir.join("1"), 2)
+        .await
+        .unwrap_err();
     assert!(why.to_string().contains("belongs to server 1"), "{why}");
     let nothing = dir.join("nothing");
-    let why = prism_raft::remains(&nothing, 1).await.unwrap_err();
+    let why = prism_raft::open_offline(&nothing, 1).await.unwrap_err();
     assert!(why.to_string().contains("nothing/format"), "{why}");
     assert!(!nothing.exists(), "nothing is made");
 }

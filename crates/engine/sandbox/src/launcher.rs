@@ -19,7 +19,7 @@ use rustix::net::{
 use serde::{Deserialize, Serialize};
 
 use crate::child::{self, Stdio};
-use crate::maker::Brought;
+use crate::spawner::Brought;
 use crate::supervisor::COMMAND;
 
 /// The word on the command line.

@@ -19,8 +19,8 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::bootstrap::Said;
 use crate::cluster_listener::{ClusterListener, Hook};
-use crate::cohort::Said;
 use crate::exchange::{self, Answer, AskByVault, PATIENCE, WhoLeads};
 use crate::rotation::AskRoot;
 use crate::tls::Purpose;
@@ -37,17 +37,17 @@ const LAST_ANSWER: Duration = Duration::from_secs(1);
 
 /// Those who are not known yet, in the order in which they came.
 #[derive(Default)]
-struct Hall(Mutex<BTreeMap<u64, CancellationToken>>);
+struct PendingHandshakes(Mutex<BTreeMap<u64, CancellationToken>>);
 
 /// A place there.
 struct Place {
-    hall: Arc<Hall>,
+    pending_handshakes: Arc<PendingHandshakes>,
     number: u64,
     /// Cancelled when it is to be left.
     leave: CancellationToken,
 }
 
-impl Hall {
+impl PendingHandshakes {
     fn all(&self) -> MutexGuard<'_, BTreeMap<u64, CancellationToken>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -62,7 +62,7 @@ impl Hall {
             first.cancel();
         }
         let place = Place {
-            hall: Arc::clone(self),
+            pending_handshakes: Arc::clone(self),
             number,
             leave,
         };
@@ -72,7 +72,7 @@ impl Hall {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.hall.all().remove(&self.number);
+        self.pending_handshakes.all().remove(&self.number);
     }
 }
 
@@ -116,7 +116,7 @@ pub fn serve(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (hall, mut count) = (Arc::new(Hall::default()), 0);
+        let (pending_handshakes, mut count) = (Arc::new(PendingHandshakes::default()), 0);
         let stop = stop.child_token();
         let _all_leave = stop.clone().drop_guard();
         loop {
@@ -127,7 +127,7 @@ pub fn serve(
             match accepted {
                 Ok((stream, from)) => {
                     count += 1;
-                    let (place, full) = hall.enter(count, unknown);
+                    let (place, full) = pending_handshakes.enter(count, unknown);
                     if full {
                         listener.connections.refuse("too_many");
                     }
@@ -332,7 +332,7 @@ async fn cohort(
     let belongs = listener.belongs();
     let belongs = belongs.ok_or_else(|| io::Error::other("this server has no root certificate"))?;
     let said = Said::Belongs(belongs);
-    let told = crate::cohort::answer(stream, &said);
+    let told = crate::bootstrap::answer(stream, &said);
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
     tokio::time::timeout(PATIENCE, told).await.map_err(late)??;
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use prism_control::{Control, Seat};
+use prism_control::{Control, LeaderState};
 use prism_pki::{IdentityError, JoinSecret, Peer, Role, requested};
 use prism_state::{Command, Join, MemberRole};
 use prism_types::{NodeId, Reason, Rejection};
@@ -43,9 +43,9 @@ impl ClusterListener {
     /// The leader, if it is here; otherwise what to answer.
     fn leader(&self) -> Result<Control, Answer> {
         match self.links.seats.now() {
-            Seat::Here(control) => Ok(control),
-            Seat::There(address) => Err(Answer::Elsewhere(address)),
-            Seat::Nowhere => {
+            LeaderState::Here(control) => Ok(control),
+            LeaderState::There(address) => Err(Answer::Elsewhere(address)),
+            LeaderState::Nowhere => {
                 let why = "the cluster currently has no leader; nothing was changed; try again";
                 Err(Answer::No(Rejection::retryable(Reason::NotLeader, why)))
             }
@@ -227,10 +227,10 @@ mod tests {
             Answer::ByVault(_) => Err(Reason::Internal),
         };
         assert_eq!(renewed(&own).await, Err(Reason::NotLeader), "nobody leads");
-        seat.send_replace(Seat::There("10.0.0.2:4200".to_owned()));
+        seat.send_replace(LeaderState::There("10.0.0.2:4200".to_owned()));
         let sent_on = listener.renew(&peer, &own).await;
         assert!(matches!(sent_on, Answer::Elsewhere(to) if to == "10.0.0.2:4200"));
-        seat.send_replace(Seat::Here(control.clone()));
+        seat.send_replace(LeaderState::Here(control.clone()));
         assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
         let found = Command::Found {
             member: founder(key),

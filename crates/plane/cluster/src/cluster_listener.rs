@@ -1,5 +1,5 @@
 //! A server's identity, trust settings and outgoing cluster connections, shared by [`crate::accept`],
-//! [`crate::admission`] and [`crate::upkeep`].
+//! [`crate::admission`] and [`crate::maintenance`].
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -15,11 +15,11 @@ use tokio_rustls::server::TlsStream;
 
 use crate::alpn;
 use crate::api::ApiFace;
-use crate::cohort::Belongs;
+use crate::bootstrap::Belongs;
 use crate::connections::{Connections, Counts};
 use crate::rotation::Watch;
-use crate::tls::{Faces, faces};
-use crate::whereabouts::Whereabouts;
+use crate::server_addresses::ServerAddresses;
+use crate::tls::{ServerTlsConfigs, tls_configs};
 use crate::{Dialled, MemberError, Membership};
 
 /// A connection with another server at its end.
@@ -66,8 +66,8 @@ pub struct ClusterListener {
     /// What signs for members, if that is not the cluster's own authority.
     pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
     me: Mutex<Membership>,
-    pub(crate) faces: Mutex<Arc<Faces>>,
-    pub(crate) whereabouts: Whereabouts,
+    pub(crate) tls_configs: Mutex<Arc<ServerTlsConfigs>>,
+    pub(crate) server_addresses: ServerAddresses,
     /// Whether the store's configuration has the server of a number.
     pub(crate) configured: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
     /// For those who have the common token, if this server was started with it.
@@ -99,10 +99,10 @@ impl ClusterListener {
         let trust = me.trust()?;
         let connections = Arc::default();
         Ok(Arc::new(Self {
-            whereabouts: Whereabouts::new(&links.address),
+            server_addresses: ServerAddresses::new(&links.address),
             cohort: Mutex::default(),
             links,
-            faces: Mutex::new(Arc::new(faces(&me, &trust, &connections)?)),
+            tls_configs: Mutex::new(Arc::new(tls_configs(&me, &trust, &connections)?)),
             client_trust: me.trust()?,
             api: Mutex::default(),
             rotation: Mutex::default(),
@@ -197,7 +197,7 @@ impl ClusterListener {
     /// # Errors
     /// When the library makes no certificate of the token, which it does.
     pub fn answer_cohort(&self, token: &CommonToken) -> Result<(), MemberError> {
-        let face = crate::cohort::face(token)?;
+        let face = crate::bootstrap::face(token)?;
         *self.cohort.lock().unwrap_or_else(PoisonError::into_inner) = Some(face);
         Ok(())
     }
@@ -214,8 +214,11 @@ impl ClusterListener {
 
     /// Shows itself as it is from now on.
     pub(crate) fn show(&self, me: &Membership) -> Result<(), MemberError> {
-        let faces = Arc::new(faces(me, &self.trust, &self.connections)?);
-        *self.faces.lock().unwrap_or_else(PoisonError::into_inner) = faces;
+        let tls_configs = Arc::new(tls_configs(me, &self.trust, &self.connections)?);
+        *self
+            .tls_configs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = tls_configs;
         self.renew_api(me)
     }
 }

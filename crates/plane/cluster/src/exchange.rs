@@ -208,7 +208,7 @@ pub async fn check_messages(bytes: &[u8]) -> String {
         one::<Option<crate::rotation::GivenRoot>>(bytes, "given root").await,
         one::<Answer>(bytes, "answer").await,
         one::<Directions>(bytes, "directions").await,
-        one::<crate::cohort::Said>(bytes, "cohort").await,
+        one::<crate::bootstrap::Said>(bytes, "cohort").await,
     ];
     let said = all.map(|read| read.unwrap_or_else(|why| why.to_string()));
     said.join("; ")

@@ -21,21 +21,21 @@ mod accept;
 mod admission;
 mod api;
 mod authority;
+pub mod bootstrap;
 mod cluster_listener;
-pub mod cohort;
 mod connections;
 mod dial;
 mod error;
 mod exchange;
-mod judged;
+mod maintenance;
 mod membership;
 mod private_file;
+mod revocable_connection;
 mod rotation;
+mod server_addresses;
 mod tls;
-mod upkeep;
 mod vault;
 mod vault_root;
-mod whereabouts;
 
 pub use accept::{UNKNOWN, serve};
 pub use authority::Authority;
@@ -44,11 +44,11 @@ pub use connections::Counts;
 pub use dial::{Dialled, Joining, dial_session, join, probe, renew, who_leads};
 pub use error::MemberError;
 pub use exchange::{Directions, Leads, ServerToken, check_messages};
-pub use judged::Judged;
 pub use membership::Membership;
 pub use private_file::replace_private;
+pub use revocable_connection::RevocableConnection;
+pub use server_addresses::note_token;
 pub use vault::Vaulted;
-pub use whereabouts::note_token;
 
 /// Protocol names, as in TLS.
 pub(crate) mod alpn {

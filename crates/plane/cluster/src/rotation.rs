@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, Seat};
+use prism_control::{Control, LeaderState};
 use prism_pki::{Key, Pin, Role, Root, pins_in};
 use prism_state::{Command, RotationRecord};
 use prism_types::{NodeId, Reason, Rejection, TimeMs};
@@ -317,7 +317,7 @@ impl ClusterListener {
         let Some(control) = leader else {
             if moved
                 && !rotation.moved.contains(&me)
-                && let Seat::There(leader) = self.links.seats.now()
+                && let LeaderState::There(leader) = self.links.seats.now()
                 && let Err(why) = self.introduce(&leader, None).await
             {
                 tracing::debug!(%why, "cannot notify the leader that this server has a certificate from the new root CA");

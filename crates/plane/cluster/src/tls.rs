@@ -48,7 +48,7 @@ impl Purpose {
 }
 
 /// How it shows itself, for each purpose.
-pub(crate) struct Faces {
+pub(crate) struct ServerTlsConfigs {
     join: [Arc<ServerConfig>; 3],
     /// For what all members come for.
     members: [Arc<ServerConfig>; 3],
@@ -57,11 +57,11 @@ pub(crate) struct Faces {
     servers: [Arc<ServerConfig>; 3],
 }
 
-pub(crate) fn faces(
+pub(crate) fn tls_configs(
     me: &Membership,
     trust: &Arc<Trust>,
     connections: &Arc<Connections>,
-) -> Result<Faces, MemberError> {
+) -> Result<ServerTlsConfigs, MemberError> {
     let refused = || {
         let connections = Arc::clone(connections);
         Arc::new(move |why: &NotTrusted| {
@@ -83,7 +83,7 @@ pub(crate) fn faces(
     let face =
         |roles, protocol: &[u8]| speaks(accept(trust.clone(), roles, shown, refused()), protocol);
     let stranger = |protocol: &[u8]| speaks(accept_strangers((&me.key, &with_root)), protocol);
-    Ok(Faces {
+    Ok(ServerTlsConfigs {
         returning: speaks(
             accept_returning(trust.clone(), shown, refused()),
             alpn::RETURN,
@@ -109,22 +109,25 @@ pub(crate) fn faces(
 impl ClusterListener {
     /// How it shows itself to those who come for this, if it does.
     pub(crate) fn face(&self, purpose: Purpose) -> Option<Arc<ServerConfig>> {
-        let faces = self.faces.lock().unwrap_or_else(PoisonError::into_inner);
+        let tls_configs = self
+            .tls_configs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         Some(match purpose {
             Purpose::Cohort => {
                 let cohort = self.cohort.lock().unwrap_or_else(PoisonError::into_inner);
                 return cohort.clone();
             }
-            Purpose::Join => faces.join[0].clone(),
-            Purpose::JoinEtcd => faces.join[1].clone(),
-            Purpose::JoinVault => faces.join[2].clone(),
-            Purpose::Renew => faces.members[0].clone(),
-            Purpose::Return => faces.returning.clone(),
-            Purpose::Session => faces.members[1].clone(),
-            Purpose::Where => faces.members[2].clone(),
-            Purpose::Raft => faces.servers[0].clone(),
-            Purpose::Api => faces.servers[1].clone(),
-            Purpose::Root => faces.servers[2].clone(),
+            Purpose::Join => tls_configs.join[0].clone(),
+            Purpose::JoinEtcd => tls_configs.join[1].clone(),
+            Purpose::JoinVault => tls_configs.join[2].clone(),
+            Purpose::Renew => tls_configs.members[0].clone(),
+            Purpose::Return => tls_configs.returning.clone(),
+            Purpose::Session => tls_configs.members[1].clone(),
+            Purpose::Where => tls_configs.members[2].clone(),
+            Purpose::Raft => tls_configs.servers[0].clone(),
+            Purpose::Api => tls_configs.servers[1].clone(),
+            Purpose::Root => tls_configs.servers[2].clone(),
         })
     }
 }

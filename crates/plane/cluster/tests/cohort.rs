@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_cluster::cohort::{Belongs, Kept, Round, Said, Step, Waits, decide};
+use prism_cluster::bootstrap::{Belongs, Kept, Round, Said, Step, Waits, decide};
 use prism_pki::ClusterId;
 use prism_types::{Id, NodeId};
 

@@ -101,7 +101,7 @@ async fn a_certificate_that_is_out_of_date_is_renewed_unless_its_holder_is_kept_
     for from in [-200, 7_200] {
         assert!(renewed(from).await.unwrap().covers(now()));
     }
-    let (whom, why) = (prism_state::Whom::Node(node(7)), "stolen".to_owned());
+    let (whom, why) = (prism_state::DenyTarget::Node(node(7)), "stolen".to_owned());
     c.propose(prism_state::Command::Deny { whom, why }).await;
     assert!(
         until(|| async { matches!(renewed(-200).await, Err(MemberError::KeptOut { .. })) }).await

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kit::{cluster, hello, node, until};
 use prism_cluster::{MemberError, renew};
 use prism_pki::Lifetime;
-use prism_state::{Command, Whom};
+use prism_state::{Command, DenyTarget};
 use prism_types::{NodeState, Reason};
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn who_is_kept_out_goes_at_once_and_comes_again_when_allowed() {
     let session = c.session(&me, hello(7)).await;
     let stays = c.session(&other, hello(8)).await;
     assert!(c.is_there(7).await && c.is_there(8).await);
-    let whom = Whom::Node(node(7));
+    let whom = DenyTarget::Node(node(7));
     let began = Instant::now();
     c.propose(Command::Deny {
         whom,

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use prism_protocol::{NodeFacts, NodeService, Readings};
+use prism_protocol::{NodeFacts, NodeRpc, Readings};
 use prism_scheduler::{Config, Explanation, explain_job, explain_sandbox};
-use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, Sight, State};
+use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visibility};
 use prism_store::{BoxFuture, Store};
 use prism_types::{Fence, Id, NodeId, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
@@ -233,7 +233,7 @@ impl Control {
     }
 
     /// A node that has a session.
-    pub fn node(&self, id: NodeId) -> Option<Arc<dyn NodeService>> {
+    pub fn node(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
         self.sessions().get(&id).map(|s| s.service.clone())
     }
 
@@ -332,12 +332,12 @@ impl Control {
             let views = self.views();
             let config = Config::default();
             self.read(|state| {
-                let sight = Sight::everything();
-                if let Ok(sandbox) = state.find_sandbox(subject, &sight) {
+                let visibility = Visibility::everything();
+                if let Ok(sandbox) = state.find_sandbox(subject, &visibility) {
                     return Ok(explain_sandbox(state, &views, &config, sandbox));
                 }
                 state
-                    .find_job(subject, &sight)
+                    .find_job(subject, &visibility)
                     .map(|job| explain_job(state, &views, &config, job))
             })
             .await

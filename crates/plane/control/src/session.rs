@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::resume::Summary;
-use prism_protocol::{ControlEnd, Hello, NodeService, SandboxStatus, ToControl, ToWorker};
+use prism_protocol::{ControlEnd, Hello, NodeRpc, SandboxStatus, ToControl, ToWorker};
 use prism_scheduler::{JOBS_MAX, NodeView};
 use prism_state::{Command, Metric, Registration, Reply, TaskResult};
 use prism_store::BoxFuture;
@@ -27,7 +27,7 @@ pub(crate) const RELIABILITY_STEP: f64 = 0.02;
 /// What the leader keeps of a session.
 pub(crate) struct Session {
     pub(crate) outbox: mpsc::Sender<ToWorker>,
-    pub(crate) service: Arc<dyn NodeService>,
+    pub(crate) service: Arc<dyn NodeRpc>,
     pub(crate) live: LiveNode,
     pub(crate) credits: u32,
     /// Jobs whose spec the worker has: it said so, or it was sent in this session.
@@ -105,7 +105,7 @@ impl Control {
     pub fn serve_worker(
         &self,
         mut end: ControlEnd,
-        service: Arc<dyn NodeService>,
+        service: Arc<dyn NodeRpc>,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
         Box::pin(async move {
             match greeting(&mut end).await? {
@@ -124,7 +124,7 @@ impl Control {
         &self,
         member: NodeId,
         mut end: ControlEnd,
-        service: Arc<dyn NodeService>,
+        service: Arc<dyn NodeRpc>,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
         Box::pin(async move {
             let Some(mut greeting) = greeting(&mut end).await? else {
@@ -162,7 +162,7 @@ impl Control {
         Greeting { hello, summary }: Greeting,
         bound: bool,
         mut end: ControlEnd,
-        service: Arc<dyn NodeService>,
+        service: Arc<dyn NodeRpc>,
     ) -> Result<(), Rejection> {
         let node = hello.node;
         // A node whose connection broke may be back before that was noticed here.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_protocol::{NodeError, NodeService, Snapshot, SnapshotCall};
+use prism_protocol::{NodeError, NodeRpc, Snapshot, SnapshotCall};
 use prism_state::{Command, NamespaceRecord, RemovedKind, RemovedRecord, State};
 use prism_types::{Millis, Name, NodeId, NodeState, Reason, Rejection, TimeMs};
 
@@ -23,7 +23,7 @@ pub struct Located {
     /// Its node.
     pub on: NodeId,
     /// The way to that.
-    pub node: Arc<dyn NodeService>,
+    pub node: Arc<dyn NodeRpc>,
 }
 
 impl std::fmt::Debug for Located {
@@ -44,7 +44,7 @@ pub fn snapshot_namespace<'a>(state: &'a State, of: &Snapshot) -> Option<&'a Nam
 ///
 /// # Errors
 /// The node's.
-pub async fn snapshots_of(node: &dyn NodeService) -> Result<Vec<Snapshot>, NodeError> {
+pub async fn snapshots_of(node: &dyn NodeRpc) -> Result<Vec<Snapshot>, NodeError> {
     match node.snapshot_call(SnapshotCall::List).await {
         Err(e) if e.reason == Reason::Unsupported => {
             let all = node.snapshots(None).await?.into_iter();
@@ -63,7 +63,7 @@ pub(crate) fn ages(state: &State, now: TimeMs) -> BTreeSet<Millis> {
 
 impl Control {
     /// A node that is not offline is waited for: just after a server's start none is connected yet.
-    async fn connected(&self, id: NodeId) -> Option<Arc<dyn NodeService>> {
+    async fn connected(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
         loop {
             if let Some(node) = self.node(id) {
                 return Some(node);

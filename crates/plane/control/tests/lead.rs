@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_control::{ControlError, Seat, Seats};
+use prism_control::{ControlError, LeaderState, Seats};
 use prism_state::{Command, Role};
 use prism_store::{Store, StoreError};
 use prism_store_kit::FakeStore;
@@ -103,16 +103,16 @@ async fn who_waits_for_the_leader_hears_when_it_comes_and_goes() {
         let mut seats = seats.clone();
         async move { seats.control().await }
     });
-    seat.send_replace(Seat::There("10.0.0.1:1".to_owned()));
-    seat.send_replace(Seat::Here(control.clone()));
+    seat.send_replace(LeaderState::There("10.0.0.1:1".to_owned()));
+    seat.send_replace(LeaderState::Here(control.clone()));
     assert!(waits.await.expect("no panic").is(&control));
-    assert!(matches!(seats.look(), Seat::Here(now) if now.is(&control)));
+    assert!(matches!(seats.look(), LeaderState::Here(now) if now.is(&control)));
     let over = tokio::spawn({
         let (seats, control) = (seats.clone(), control.clone());
         async move { seats.over(&control).await }
     });
-    seat.send_replace(Seat::Nowhere);
+    seat.send_replace(LeaderState::Nowhere);
     over.await.expect("no panic");
     seats.changed().await;
-    assert!(matches!(seats.now(), Seat::Nowhere));
+    assert!(matches!(seats.now(), LeaderState::Nowhere));
 }

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::NodeConfig;
 use crate::error::NodeError;
-use crate::keeper::Keeper;
 use crate::members::Opening;
+use crate::store_backend::StoreBackend;
 
 /// How often files are looked at.
 const LOOK: Duration = Duration::from_secs(2);
@@ -188,7 +188,7 @@ fn names(config: &NodeConfig, api: SocketAddr, advertised: Option<&str>) -> Vec<
 /// Makes ready what the API shows, as far as it is to be served with TLS. `listener`: of a server to which members come.
 pub(crate) async fn serve(
     config: &NodeConfig,
-    (api, seats, store): (SocketAddr, &Seats, &Keeper),
+    (api, seats, store): (SocketAddr, &Seats, &StoreBackend),
     (opening, listener, desk): (&mut Opening, Option<Arc<ClusterListener>>, &Desk),
     (tasks, stop): (&mut Vec<JoinHandle<()>>, &CancellationToken),
 ) -> Result<Served, NodeError> {
@@ -200,7 +200,7 @@ pub(crate) async fn serve(
                 seats: seats.clone(),
                 store: store.store(),
                 address: String::new(),
-                on_etcd: matches!(store, Keeper::Etcd(_)),
+                on_etcd: matches!(store, StoreBackend::Etcd(_)),
                 raft: None,
                 api: None,
             };

@@ -10,9 +10,9 @@ use prism_state::quorum;
 use prism_types::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use crate::keeper::Keeper;
+use crate::peer_dialer::PeerDialer;
 use crate::servers;
-use crate::way::Way;
+use crate::store_backend::StoreBackend;
 
 /// Free space that is kept for what was accepted, at most; less on a small disk.
 const DISK_KEPT: Bytes = Bytes(256 << 20);
@@ -26,16 +26,16 @@ fn kept(total: u64) -> u64 {
 }
 
 /// Tells the gateway how much room there is.
-pub(crate) fn gauge(data: &Path, store: &Keeper, node: &str) -> DiskGauge {
+pub(crate) fn gauge(data: &Path, store: &StoreBackend, node: &str) -> DiskGauge {
     let (data, store, node) = (data.to_owned(), store.clone(), node.to_owned());
     DiskGauge::new(move || match &store {
         // The state is not on this disk, and work can go to others.
-        Keeper::Etcd(on) if on.servers().len() > 1 => DiskRoom::Enough,
+        StoreBackend::Etcd(on) if on.servers().len() > 1 => DiskRoom::Enough,
         _ => room(&data, &store, &node),
     })
 }
 
-fn room(data: &Path, store: &Keeper, node: &str) -> DiskRoom {
+fn room(data: &Path, store: &StoreBackend, node: &str) -> DiskRoom {
     if store.is_disk_full() {
         return DiskRoom::Full(format!("the data disk of {node} is full"));
     }
@@ -61,11 +61,12 @@ fn room(data: &Path, store: &Keeper, node: &str) -> DiskRoom {
 /// Until it is told to stop. Reads nothing of the state, which is locked while a commit waits for room.
 pub(crate) async fn hand_over_when_full(
     data: PathBuf,
-    keeper: Keeper,
-    (seats, way): (Seats, Way),
+    store_backend: StoreBackend,
+    (seats, peer_dialer): (Seats, PeerDialer),
     stop: CancellationToken,
 ) {
-    let (Keeper::Raft(store), Some(listener)) = (&keeper, way.listener()) else {
+    let (StoreBackend::Raft(store), Some(listener)) = (&store_backend, peer_dialer.listener())
+    else {
         return;
     };
     while stop
@@ -74,7 +75,7 @@ pub(crate) async fn hand_over_when_full(
         .is_some()
     {
         if !store.standing().borrow().leading
-            || matches!(room(&data, &keeper, ""), DiskRoom::Enough)
+            || matches!(room(&data, &store_backend, ""), DiskRoom::Enough)
         {
             continue;
         }

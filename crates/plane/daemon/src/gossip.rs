@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use prism_control::{Control, Seat, Seats};
+use prism_control::{Control, LeaderState, Seats};
 use prism_gateway::{Hint, HintState, KeyChange, KeyName, Traffic};
 use prism_gossip::{
     Config, Gossip, GossipKey, KeyId, KeyRing, Member, MemberState, Outcome, Refusal, Tags, Who,
@@ -51,14 +51,14 @@ pub(crate) struct Setting {
 }
 
 /// This server's gossip, from before it runs until it has ended.
-pub(crate) struct Rumours {
+pub(crate) struct GossipService {
     setting: Setting,
     running: tokio::sync::RwLock<Option<Gossip>>,
     /// Why those that are gone are not taken out, as the leader judged last.
     stays: Mutex<BTreeMap<NodeId, String>>,
 }
 
-impl std::fmt::Debug for Rumours {
+impl std::fmt::Debug for GossipService {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Rumours").finish_non_exhaustive()
     }
@@ -92,7 +92,7 @@ fn tags(labels: &Labels) -> Tags {
     Tags::new(tags.into()).unwrap_or_default()
 }
 
-impl Rumours {
+impl GossipService {
     pub(crate) fn new(setting: Setting) -> Arc<Self> {
         Arc::new(Self {
             setting,
@@ -206,7 +206,7 @@ fn key_name(id: KeyId) -> KeyName {
     id.0
 }
 
-impl prism_gateway::Gossip for Rumours {
+impl prism_gateway::Gossip for GossipService {
     fn hints(&self) -> BoxFuture<'_, Vec<Hint>> {
         Box::pin(async {
             let members = self.members().await;
@@ -350,7 +350,7 @@ fn sight(
 
 /// Until it is told to stop: follows the keys, looks for servers, and tells what it hears while this server leads.
 pub(crate) async fn keep(
-    rumours: Arc<Rumours>,
+    gossip_service: Arc<GossipService>,
     store: Arc<RaftStore>,
     mut seats: Seats,
     stop: CancellationToken,
@@ -359,10 +359,10 @@ pub(crate) async fn keep(
     let mut quiet = false;
     loop {
         let here = match seats.look() {
-            Seat::Here(control) => Some(control),
+            LeaderState::Here(control) => Some(control),
             _ => None,
         };
-        let done = look(&rumours, &store, here.as_ref(), &mut lead, &mut told).await;
+        let done = look(&gossip_service, &store, here.as_ref(), &mut lead, &mut told).await;
         if let Err(why) = &done
             && !quiet
         {
@@ -376,23 +376,25 @@ pub(crate) async fn keep(
             () = stop.cancelled() => break,
         }
     }
-    rumours.end().await;
+    gossip_service.end().await;
 }
 
 /// Has the cluster keep these keys, sealed as they are to be now.
 async fn reseal(
-    rumours: &Rumours,
+    gossip_service: &GossipService,
     control: &Control,
     revision: u64,
     ring: &KeyRing,
 ) -> Result<(), String> {
-    let next = rumours.record(revision, ring).map_err(|why| why.message)?;
+    let next = gossip_service
+        .record(revision, ring)
+        .map_err(|why| why.message)?;
     let proposed = control.propose(Command::SetGossipKeys(next), None).await;
     proposed.map(drop).map_err(|why| why.message)
 }
 
 async fn look(
-    rumours: &Rumours,
+    gossip_service: &GossipService,
     store: &Arc<RaftStore>,
     here: Option<&Control>,
     lead: &mut Lead,
@@ -405,19 +407,23 @@ async fn look(
             known(&state.map_err(|why| why.to_string())?)
         }
     };
-    let opened = record.as_ref().and_then(|record| rumours.opened(record));
+    let opened = record
+        .as_ref()
+        .and_then(|record| gossip_service.opened(record));
     match (opened, here) {
-        (Some((ring, true)), _) | (Some((ring, false)), None) => rumours.follow(ring).await?,
+        (Some((ring, true)), _) | (Some((ring, false)), None) => {
+            gossip_service.follow(ring).await?
+        }
         // The root was changed: the same keys, for whoever has the new one.
         (Some((ring, false)), Some(control)) => {
             let revision = record.map_or(0, |r| r.revision) + 1;
-            reseal(rumours, control, revision, &ring).await?;
+            reseal(gossip_service, control, revision, &ring).await?;
             tracing::info!("re-encrypted the gossip keys for the new root CA");
-            rumours.follow(ring).await?;
+            gossip_service.follow(ring).await?;
         }
         // The first leader makes them; and anew, when none of the secrets fits: what runs goes on with what it has.
         (None, Some(control)) => {
-            let running = rumours.running.read().await;
+            let running = gossip_service.running.read().await;
             let kept = running.as_ref().map(|gossip| gossip.keyring().ring());
             drop(running);
             let ring = match kept {
@@ -425,22 +431,22 @@ async fn look(
                 None => KeyRing::new(GossipKey::generate().map_err(|why| why.to_string())?),
             };
             let revision = record.map_or(0, |r| r.revision) + 1;
-            reseal(rumours, control, revision, &ring).await?;
-            rumours.follow(ring).await?;
+            reseal(gossip_service, control, revision, &ring).await?;
+            gossip_service.follow(ring).await?;
         }
         // Nothing has come from the leader yet.
         (None, None) => return Ok(()),
     }
-    rumours.seek(&servers, told).await;
+    gossip_service.seek(&servers, told).await;
     let Some(control) = here else {
         *lead = Lead::default();
-        rumours.stays().clear();
+        gossip_service.stays().clear();
         return Ok(());
     };
     let since = *lead.since.get_or_insert_with(Instant::now);
-    let members = rumours.members().await;
+    let members = gossip_service.members().await;
     lead.events.tell(control, &servers, &members).await;
-    let limit = rumours.setting.remove_gone_after;
+    let limit = gossip_service.setting.remove_gone_after;
     let ids = servers.iter().map(|server| server.id);
     let with_files: Vec<NodeId> = control
         .read(|s| ids.filter(|id| s.has_parked(*id)).collect())
@@ -453,7 +459,7 @@ async fn look(
         limit,
     );
     let verdict = autopilot::judge(&seen);
-    *rumours.stays() = verdict.stays;
+    *gossip_service.stays() = verdict.stays;
     if let Some(id) = verdict.retire {
         let why = format!(
             "it was offline for more than {} s, and the remaining servers have a quorum",

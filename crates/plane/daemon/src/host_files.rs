@@ -20,15 +20,15 @@ pub struct EngineFiles {
     store: PathBuf,
     images: ImageStore,
     helpers: Helpers,
-    runtime: OnceLock<Runtimed>,
+    runtime: OnceLock<RuntimeHandle>,
     /// By scratch directory: when it was counted, and the bytes that are left.
     room: Mutex<BTreeMap<PathBuf, (Instant, u64)>>,
 }
 
 /// The runtime that knows where the roots of running sandboxes are.
-struct Runtimed(Arc<dyn Runtime>);
+struct RuntimeHandle(Arc<dyn Runtime>);
 
-impl std::fmt::Debug for Runtimed {
+impl std::fmt::Debug for RuntimeHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Runtime")
     }
@@ -51,7 +51,7 @@ impl EngineFiles {
 
     /// Names the runtime whose sandboxes these are; once.
     pub fn attach(&self, runtime: Arc<dyn Runtime>) {
-        let _already_attached = self.runtime.set(Runtimed(runtime));
+        let _already_attached = self.runtime.set(RuntimeHandle(runtime));
     }
 
     fn runtime(&self) -> Result<&dyn Runtime, RuntimeError> {

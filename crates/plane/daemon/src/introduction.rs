@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_cluster::{ClusterListener, Leads, ServerToken};
-use prism_control::{Seat, Seats};
+use prism_control::{LeaderState, Seats};
 use prism_types::Reason;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
-use crate::keeper::Keeper;
-use crate::{Credentials, members, own_token, way};
+use crate::store_backend::StoreBackend;
+use crate::{Credentials, members, own_token, peer_dialer};
 
 /// How long a start waits for a leader when there may be another, and how often it looks.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Who tells, and whom.
 pub(crate) struct Introduction {
     pub(crate) seats: Seats,
-    pub(crate) store: Keeper,
+    pub(crate) store: StoreBackend,
     pub(crate) listener: Option<Arc<ClusterListener>>,
     /// Servers that it was told of.
     pub(crate) peers: Vec<String>,
@@ -90,7 +90,7 @@ impl Introduction {
     async fn told(&mut self, new: &mut Option<ServerToken>) -> Result<bool, NodeError> {
         let text = self.credentials.borrow().token.clone();
         let seat = self.seats.look();
-        if let Seat::Here(control) = &seat {
+        if let LeaderState::Here(control) = &seat {
             if own_token::is_good_here(&text, control).await {
                 return Ok(true);
             }
@@ -110,11 +110,11 @@ impl Introduction {
             return Ok(false);
         };
         let servers = match seat {
-            Seat::There(leader) => vec![leader],
+            LeaderState::There(leader) => vec![leader],
             // Whoever has just joined, or has moved, hears of the leader when that calls; the others may know.
             _ => self.store.others(self.peers.iter()),
         };
-        let Some(leader) = way::introduce(listener, servers)
+        let Some(leader) = peer_dialer::introduce(listener, servers)
             .await
             .map_err(NodeError::TakenOut)?
         else {

@@ -19,14 +19,14 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cohort::{self, Outcome};
+use crate::bootstrap::{self, Outcome};
 use crate::error::NodeError;
-use crate::gossip::{Rumours, Setting};
+use crate::gossip::{GossipService, Setting};
 use crate::identity::{self, Identity};
 use crate::joining::{Serves, enter, fresh_id, joining_key, lock, resolve};
-use crate::keeper::Keeper;
-use crate::remembered::{self, Remembered};
-use crate::{JoinConfig, NodeConfig, advertise, lan, strict};
+use crate::saved_addresses::{self, Remembered};
+use crate::store_backend::StoreBackend;
+use crate::{JoinConfig, NodeConfig, advertise, join_check, lan};
 
 /// Where a server that joins others listens, unless it is told.
 const SERF: ([u8; 4], u16) = ([0, 0, 0, 0], 4200);
@@ -99,7 +99,7 @@ pub(crate) async fn prepare(
     let data = &config.data_dir;
     let joins = config.join.as_ref().filter(|_| kept.is_none());
     // One that has decided to found goes on with that.
-    let founding = kept.is_none() && config.expect.is_some() && cohort::founds(data)?;
+    let founding = kept.is_none() && config.expect.is_some() && bootstrap::founds(data)?;
     if let Some(me) = &kept {
         same_issuer(data, me, config.vault.is_some())?;
     }
@@ -203,7 +203,7 @@ impl Opening {
             port,
             advertise,
         } = place;
-        let listening = remembered::listen(serf, port).await;
+        let listening = saved_addresses::listen(serf, port).await;
         let (listener, listens) = listening.map_err(|e| NodeError::Serf(serf, e))?;
         let mut found: Vec<SocketAddr> = Vec::new();
         for server in &self.peers {
@@ -218,7 +218,7 @@ impl Opening {
         let (address, why) = advertise::choose(advertise.as_deref(), listens, &found, before)
             .map_err(NodeError::Advertise)?;
         tracing::info!(%address, %why, "advertising this address to other nodes");
-        strict::check(config, self.me.as_ref(), Some(&address)).await?;
+        join_check::check(config, self.me.as_ref(), Some(&address)).await?;
         if let Some(joining) = config.join.as_ref().filter(|_| self.me.is_none()) {
             self.come(config, joining, &listener, &address).await?;
         }
@@ -241,9 +241,9 @@ impl Opening {
     pub(crate) async fn listen_as_stored(
         &mut self,
         config: &NodeConfig,
-        store: &Keeper,
+        store: &StoreBackend,
     ) -> Result<(), NodeError> {
-        let (Keeper::Raft(raft), Some(_), None) = (store, &self.me, &self.listener) else {
+        let (StoreBackend::Raft(raft), Some(_), None) = (store, &self.me, &self.listener) else {
             return Ok(());
         };
         if !store.has_others() && self.number() == 1 && config.join.is_none() {
@@ -270,7 +270,7 @@ impl Opening {
     }
 
     /// Whether it has what one of several servers needs, if it is one; and if it is the only one, whether it does not run already.
-    pub(crate) async fn fits(&self, data: &Path, store: &Keeper) -> Result<(), NodeError> {
+    pub(crate) async fn fits(&self, data: &Path, store: &StoreBackend) -> Result<(), NodeError> {
         let data = data.display().to_string();
         if self.me.is_none() && store.has_others() {
             return Err(NodeError::NoIdentity(data));
@@ -279,14 +279,14 @@ impl Opening {
             return Err(NodeError::NoSerf(data));
         }
         match self.answering_original(store).await {
-            Some(address) => Err(crate::way::runs_at(&address)),
+            Some(address) => Err(crate::peer_dialer::runs_at(&address)),
             None => Ok(()),
         }
     }
 
     /// The former address of a cluster's only server, if that cluster answers there. This process answers nobody yet.
-    async fn answering_original(&self, store: &Keeper) -> Option<String> {
-        let (Keeper::Raft(raft), true) = (store, store.is_alone()) else {
+    async fn answering_original(&self, store: &StoreBackend) -> Option<String> {
+        let (StoreBackend::Raft(raft), true) = (store, store.is_alone()) else {
             return None;
         };
         let former = raft.standing().borrow().servers.first()?.address.clone();
@@ -315,7 +315,7 @@ impl Opening {
             .map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
         match config.expect {
             Some(expect) => {
-                match cohort::gather(config, expect, listener, (&own, address)).await? {
+                match bootstrap::gather(config, expect, listener, (&own, address)).await? {
                     Outcome::Founds => self.founds = true,
                     Outcome::Joined(me) => self.me = Some(*me),
                 }
@@ -464,14 +464,14 @@ impl Opening {
         config: &NodeConfig,
         own: &Identity,
         desk: &Arc<crate::api::Desk>,
-    ) -> Option<Arc<Rumours>> {
+    ) -> Option<Arc<GossipService>> {
         let me = self.me.as_ref()?;
         let first = me.sealing_secrets();
         if first.is_empty() {
             return None;
         }
         let desk = desk.clone();
-        Some(Rumours::new(Setting {
+        Some(GossipService::new(Setting {
             cluster: me.cluster.0,
             secrets: Box::new(move || desk.sealing_secrets().unwrap_or_else(|| first.clone())),
             id: me.node,
@@ -497,7 +497,7 @@ impl Opening {
         &mut self,
         tasks: &mut Vec<JoinHandle<()>>,
         seats: &Seats,
-        store: &Keeper,
+        store: &StoreBackend,
         gateway: &Gateway,
         data: &Path,
         stop: &CancellationToken,
@@ -533,7 +533,7 @@ impl Opening {
             listener.issue_by(vault.clone());
         }
         self.remembered.save(data);
-        if let Keeper::Raft(store) = store {
+        if let StoreBackend::Raft(store) = store {
             let standing = store.standing();
             listener.follow_configuration(move |number| {
                 standing.borrow().with_leaving().any(|s| s.number == number)

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_control::{ControlError, Seat, Seats};
+use prism_control::{ControlError, LeaderState, Seats};
 use prism_faults::point;
 use prism_gateway::{Gateway, GatewayConfig};
 use prism_gossip::mdns::Announcement;
@@ -27,12 +27,12 @@ use crate::credentials::{self, Credentials};
 use crate::error::NodeError;
 use crate::host_files::EngineFiles;
 use crate::introduction::Introduction;
-use crate::keeper::{self, Keeper};
 use crate::members::{self, Opening};
-use crate::way::Way;
+use crate::peer_dialer::PeerDialer;
+use crate::store_backend::{self, StoreBackend};
 use crate::{
-    cohort, disk, forget, format, gossip, identity, open_files, remembered, retention, seat,
-    session,
+    bootstrap, disk, forget, format, gossip, identity, leadership, open_files, retention,
+    saved_addresses, session,
 };
 
 /// How long the parts of a node may take to stop.
@@ -83,7 +83,7 @@ pub struct Node {
     /// Its id.
     pub id: NodeId,
     seats: Seats,
-    store: Keeper,
+    store: StoreBackend,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
     stop_serving: CancellationToken,
@@ -110,14 +110,14 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
             .map_err(directory)?;
         format::check(data, format::OF_SERVERS)?;
         prism_sandbox::drop_default_acl(data);
-        keeper::fits(data, &config)?;
+        store_backend::fits(data, &config)?;
         let kept =
             crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;
         let mut opening = members::prepare(&config, kept).await?;
-        let way = Way::new(&opening.peers);
-        let store = Keeper::open(&config, &mut opening, &way).await?;
+        let peer_dialer = PeerDialer::new(&opening.peers);
+        let store = StoreBackend::open(&config, &mut opening, &peer_dialer).await?;
         crate::permissions::close_own_folders(data);
-        match start_on(&config, store.clone(), way, opening).await {
+        match start_on(&config, store.clone(), peer_dialer, opening).await {
             Ok(node) => Ok(node),
             Err(e) => {
                 store.close().await;
@@ -138,8 +138,8 @@ struct Parts {
 
 async fn start_on(
     config: &NodeConfig,
-    store: Keeper,
-    way: Way,
+    store: StoreBackend,
+    peer_dialer: PeerDialer,
     mut opening: Opening,
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
@@ -148,22 +148,22 @@ async fn start_on(
     opening.fits(data, &store).await?;
     let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
     let token_name = config.token_name.filter(|_| opening.number() == 1);
-    let mut parts = lead(config, &store, way.clone(), identity.id).await?;
+    let mut parts = lead(config, &store, peer_dialer.clone(), identity.id).await?;
     let (worker, runtime) = open_apart(config, &identity).await?;
     opening.found(data, &parts.seats, &identity).await?;
-    cohort::admit(data, config.expect, &parts.seats).await?;
+    bootstrap::admit(data, config.expect, &parts.seats).await?;
     let desk = crate::api::Desk::new(data);
     let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
-    let ground = way.ground(&parts.seats, &store);
-    let gateway = Gateway::new(api, ground, gateway, parts.stop_serving.clone());
+    let deps = peer_dialer.deps(&parts.seats, &store);
+    let gateway = Gateway::new(api, deps, gateway, parts.stop_serving.clone());
     let announced = opening.announce(config, &identity);
     let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
     let (seats, stop) = (&parts.seats, &parts.stop_serving);
     let opened = opening.open(&mut parts.serving, seats, &store, &gateway, data, stop);
     let known = opened.await?;
     if let Some(listener) = &known {
-        way.open_unless_copy(listener, &store).await?;
-        look_after_members(config, listener, (&store, &way), &mut parts)?;
+        peer_dialer.open_unless_copy(listener, &store).await?;
+        look_after_members(config, listener, (&store, &peer_dialer), &mut parts)?;
     }
     let (told, credentials) = watch::channel(Credentials::default());
     let introduction = Introduction {
@@ -189,7 +189,12 @@ async fn start_on(
     let following = served.pin.map(follow).map(tokio::spawn);
     parts.serving.extend(following);
     let serve = tokio::spawn(serve_api(listener, gateway, served.face));
-    let session = session::keep(parts.seats.clone(), way, worker, parts.stop_serving.clone());
+    let session = session::keep(
+        parts.seats.clone(),
+        peer_dialer,
+        worker,
+        parts.stop_serving.clone(),
+    );
     parts.serving.extend([serve, tokio::spawn(session)]);
     Ok(Node {
         api,
@@ -216,7 +221,7 @@ async fn start_on(
 fn look_after_members(
     config: &NodeConfig,
     listener: &prism_cluster::ClusterListener,
-    (store, way): (&Keeper, &Way),
+    (store, peer_dialer): (&StoreBackend, &PeerDialer),
     parts: &mut Parts,
 ) -> Result<(), NodeError> {
     if let Some(token) = config.expect.and_then(|e| e.token) {
@@ -227,7 +232,7 @@ fn look_after_members(
     let room = disk::hand_over_when_full(
         config.data_dir.clone(),
         store.clone(),
-        (seats.clone(), way.clone()),
+        (seats.clone(), peer_dialer.clone()),
         stop.clone(),
     );
     parts
@@ -242,7 +247,7 @@ async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr
     let kept = data.join("port");
     let before = fs::read_to_string(&kept).ok();
     let before = before.and_then(|text| text.trim_end().parse().ok());
-    let (listener, listens) = remembered::listen(api, before).await.map_err(failed)?;
+    let (listener, listens) = saved_addresses::listen(api, before).await.map_err(failed)?;
     if before != Some(listens.port()) {
         // Without it the next start is elsewhere.
         let _ = fs::write(kept, format!("{}\n", listens.port()));
@@ -253,7 +258,7 @@ async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr
 /// What the gateway is told of this server; begins the gossip that it tells of, if this server has any.
 fn gateway_config(
     config: &NodeConfig,
-    store: &Keeper,
+    store: &StoreBackend,
     identity: &identity::Identity,
     parts: &mut Parts,
     (opening, desk): (&Opening, &Arc<crate::api::Desk>),
@@ -273,12 +278,12 @@ fn gateway_config(
     gateway.connections_max = open_files::for_api();
     gateway.authority = Some(desk.clone());
     // Beneath an etcd servers need not know each other.
-    if let Keeper::Raft(raft) = store
-        && let Some(rumours) = opening.gossip(config, identity, desk)
+    if let StoreBackend::Raft(raft) = store
+        && let Some(gossip_service) = opening.gossip(config, identity, desk)
     {
-        gateway.gossip = Some(rumours.clone());
+        gateway.gossip = Some(gossip_service.clone());
         let (seats, stop) = (parts.seats.clone(), parts.stop_serving.clone());
-        let keep = gossip::keep(rumours, raft.clone(), seats, stop);
+        let keep = gossip::keep(gossip_service, raft.clone(), seats, stop);
         parts.serving.push(tokio::spawn(keep));
     }
     Ok(gateway)
@@ -300,25 +305,25 @@ async fn serve_api(listener: TcpListener, gateway: Gateway, face: Option<prism_g
 /// Begins to lead when it is this server's turn; at once when it is alone.
 async fn lead(
     config: &NodeConfig,
-    store: &Keeper,
-    way: Way,
+    store: &StoreBackend,
+    peer_dialer: PeerDialer,
     own: NodeId,
 ) -> Result<Parts, NodeError> {
     let first = store.first().await?;
     let (seat, seats) = Seats::new();
     if let Some((control, _)) = &first {
-        seat.send_replace(Seat::Here(control.clone()));
+        seat.send_replace(LeaderState::Here(control.clone()));
     }
     let stop_leading = CancellationToken::new();
     let stop_serving = CancellationToken::new();
-    let tend = store.tend(seats.clone(), way.clone(), stop_serving.clone());
+    let tend = store.tend(seats.clone(), peer_dialer.clone(), stop_serving.clone());
     let (store, stop) = (store.clone(), stop_leading.clone());
-    let outcast = store.outcast(seats.clone(), way, stop.clone());
+    let outcast = store.wait_until_removed(seats.clone(), peer_dialer, stop.clone());
     let node_lease = config.timeouts.node_lease;
     let leading = tokio::spawn(async move {
         let _vital = Vital("the leader");
         tokio::select! {
-            ended = seat::lead(store, first, seat, node_lease, stop) => ended,
+            ended = leadership::lead(store, first, seat, node_lease, stop) => ended,
             taken_out = outcast => Err(taken_out),
         }
     });
@@ -433,7 +438,7 @@ impl Node {
             let mut seats = self.seats.clone();
             loop {
                 match seats.look() {
-                    Seat::Here(control) => {
+                    LeaderState::Here(control) => {
                         let mut changed = control.changed();
                         if control.node(self.id).is_some() {
                             return;
@@ -443,10 +448,10 @@ impl Node {
                                 .await;
                     }
                     // Its session is with another server, which knows.
-                    Seat::There(_) => return,
+                    LeaderState::There(_) => return,
                     // Too few servers are there to decide, or it is no server of the cluster yet: it answers, and says so.
-                    Seat::Nowhere if !self.store.is_alone() => return,
-                    Seat::Nowhere => seats.changed().await,
+                    LeaderState::Nowhere if !self.store.is_alone() => return,
+                    LeaderState::Nowhere => seats.changed().await,
                 }
             }
         })

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, ControlError, Leader, Seat as Leads, Seats};
+use prism_control::{Control, ControlError, Leader, LeaderState, Seats};
 use prism_etcd::{Config, EtcdStore, Seat};
 use prism_gateway::{Peer, Peers, StoreGauge, StoreHealth, StoreTrouble};
 use prism_pki::ClusterId;
@@ -23,11 +23,11 @@ use crate::NodeConfig;
 use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::fresh_id;
-use crate::keeper::Turn;
+use crate::leadership::lost;
 use crate::members::Opening;
 use crate::node::STOP_WAIT;
-use crate::seat::lost;
-use crate::way::Way;
+use crate::peer_dialer::PeerDialer;
+use crate::store_backend::Turn;
 
 /// How long a start waits for a leadership without which it cannot go on: longer than that of an earlier process of this server lasts.
 const FIRST: Duration = Duration::from_secs(15);
@@ -336,11 +336,16 @@ impl OnEtcd {
     }
 
     /// Follows who the servers are, and tells where this one is while it leads.
-    pub(crate) async fn tend(self: Arc<Self>, mut seats: Seats, way: Way, stop: CancellationToken) {
+    pub(crate) async fn tend(
+        self: Arc<Self>,
+        mut seats: Seats,
+        peer_dialer: PeerDialer,
+        stop: CancellationToken,
+    ) {
         loop {
             let seat = seats.look();
             let look = async {
-                let Leads::Here(control) = &seat else {
+                let LeaderState::Here(control) = &seat else {
                     match prism_control::admission(&*self.store).await {
                         Ok(state) if self.follow(&state) => self.leave().await,
                         Ok(_) => {}
@@ -351,7 +356,7 @@ impl OnEtcd {
                     return tokio::time::sleep(LOOK).await;
                 };
                 let mut admission = control.admission_changed();
-                if let Some(listener) = way.listener()
+                if let Some(listener) = peer_dialer.listener()
                     && let Err(why) = listener.note_address(control).await
                 {
                     tracing::warn!(%why, "cannot record this server's address yet");

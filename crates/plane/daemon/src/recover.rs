@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prism_cluster::Membership;
 use prism_control::ControlError;
 use prism_pki::ClusterId;
-use prism_raft::{OpenError, Remains};
+use prism_raft::{OfflineStore, OpenError};
 use prism_state::{Command, State, encode_batch};
 use prism_store::{Batch, BoxFuture, StoreError};
 use prism_types::{Name, NodeId, Reason, Rejection, TimeMs};
@@ -66,7 +66,7 @@ pub struct Survivor {
     pub survey: Survey,
     node: NodeId,
     state: State,
-    remains: Remains,
+    offline_store: OfflineStore,
 }
 
 fn refused(why: String) -> NodeError {
@@ -108,17 +108,17 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<Survivor, NodeError>> {
         })?;
         let number = me.number();
         let store = data.join("store");
-        let remains = prism_raft::remains(&store, number).await;
-        let remains = remains.map_err(NodeError::Store)?;
-        match look(data, &me, own.name, &remains) {
+        let offline_store = prism_raft::open_offline(&store, number).await;
+        let offline_store = offline_store.map_err(NodeError::Store)?;
+        match look(data, &me, own.name, &offline_store) {
             Ok((survey, state)) => Ok(Survivor {
                 survey,
                 node: me.node,
                 state,
-                remains,
+                offline_store,
             }),
             Err(why) => {
-                remains.close().await;
+                offline_store.close().await;
                 Err(why)
             }
         }
@@ -129,12 +129,12 @@ fn look(
     data: &Path,
     me: &Membership,
     name: Name,
-    remains: &Remains,
+    offline_store: &OfflineStore,
 ) -> Result<(Survey, State), NodeError> {
     let store = data.join("store");
     let mut entries = Vec::new();
     for prefix in State::LOAD_PREFIXES {
-        entries.extend(remains.items(prefix).map_err(store_failed(&store))?);
+        entries.extend(offline_store.items(prefix).map_err(store_failed(&store))?);
     }
     let state = State::load(entries.into_iter().map(|item| (item.key, item.value)));
     let state = state.map_err(|e| NodeError::Control(ControlError::Corrupt(e)))?;
@@ -145,8 +145,8 @@ fn look(
             store.display()
         )));
     }
-    let number = remains.server();
-    let all = remains.servers();
+    let number = offline_store.server();
+    let all = offline_store.servers();
     let Some(own) = all.iter().find(|s| s.number == number) else {
         return Err(refused(format!(
             "server {name} was removed from cluster {cluster}; recover another server"
@@ -174,10 +174,10 @@ fn look(
         name,
         number,
         voter: own.voter,
-        last: remains.last(),
-        term: remains.term(),
-        committed: remains.committed(),
-        written: remains.written(),
+        last: offline_store.last(),
+        term: offline_store.term(),
+        committed: offline_store.committed(),
+        written: offline_store.written(),
         jobs: state.jobs().count(),
         open: state
             .jobs()
@@ -192,7 +192,7 @@ fn look(
 impl Survivor {
     /// Leaves it as it is, and gives the directory back.
     pub fn leave(self) -> BoxFuture<'static, ()> {
-        self.remains.close()
+        self.offline_store.close()
     }
 
     /// Makes it the only server of its cluster, with what it has. The others are no members any more: whoever of them comes back is
@@ -209,7 +209,7 @@ impl Survivor {
             let decided = match prism_state::decide(&self.state, &command, now) {
                 Ok(decided) => decided,
                 Err(why) => {
-                    self.remains.close().await;
+                    self.offline_store.close().await;
                     return Err(NodeError::Refused(why));
                 }
             };
@@ -220,7 +220,10 @@ impl Survivor {
                     None => batch.deletes.push(key.into()),
                 }
             }
-            self.remains.recover(batch).await.map_err(NodeError::Store)
+            self.offline_store
+                .recover(batch)
+                .await
+                .map_err(NodeError::Store)
         })
     }
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, Seat, Seats};
+use prism_control::{Control, LeaderState, Seats};
 use prism_raft::{RaftStore, Server};
 use prism_state::ServerRecord;
 use prism_state::quorum::{Replica, Step, next_step};
 use tokio_util::sync::CancellationToken;
 
 use crate::lan;
-use crate::way::Way;
+use crate::peer_dialer::PeerDialer;
 
 /// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(500);
@@ -110,7 +110,7 @@ pub(crate) fn others<'a>(store: &RaftStore, told: impl Iterator<Item = &'a Strin
 /// Until it is told to stop.
 pub(crate) async fn tend(
     store: Arc<RaftStore>,
-    (mut seats, way): (Seats, Way),
+    (mut seats, peer_dialer): (Seats, PeerDialer),
     me: u64,
     stop: CancellationToken,
 ) {
@@ -119,9 +119,9 @@ pub(crate) async fn tend(
         let seat = seats.look();
         let look = async {
             match &seat {
-                Seat::Here(control) => {
+                LeaderState::Here(control) => {
                     let mut admission = control.admission_changed();
-                    if let Some(listener) = way.listener()
+                    if let Some(listener) = peer_dialer.listener()
                         && let Err(why) = listener.note_address(control).await
                     {
                         tracing::warn!(%why, "cannot record this server's address yet");
@@ -131,7 +131,7 @@ pub(crate) async fn tend(
                     // Woken at once when somebody joins, and now and then for those that catch up.
                     let _either = tokio::time::timeout(LOOK, admission.changed()).await;
                 }
-                Seat::Nowhere | Seat::There(_) => std::future::pending().await,
+                LeaderState::Nowhere | LeaderState::There(_) => std::future::pending().await,
             }
         };
         tokio::select! {

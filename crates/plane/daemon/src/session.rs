@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::ClusterListener;
-use prism_control::{Control, Seat, Seats};
-use prism_protocol::NodeService;
+use prism_control::{Control, LeaderState, Seats};
+use prism_protocol::NodeRpc;
 use prism_transport::{carry_greeted, greet_control};
 use prism_types::NodeId;
 use prism_worker::Worker;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::Vital;
-use crate::way::Way;
+use crate::peer_dialer::PeerDialer;
 
 /// Between two sessions: a refused greeting must not spin.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -21,16 +21,21 @@ const BEAT: Duration = Duration::from_secs(1);
 
 /// Joins worker and leader, again and again until the node stops: a session may end because one end did not keep up, or because
 /// another server leads.
-pub(crate) async fn keep(mut seats: Seats, way: Way, mut worker: Worker, stop: CancellationToken) {
+pub(crate) async fn keep(
+    mut seats: Seats,
+    peer_dialer: PeerDialer,
+    mut worker: Worker,
+    stop: CancellationToken,
+) {
     let _vital = Vital("the worker's session");
     let service = worker.service();
     while !stop.is_cancelled() {
-        let pause = match (seats.look(), way.listener()) {
-            (Seat::Here(control), _) => {
+        let pause = match (seats.look(), peer_dialer.listener()) {
+            (LeaderState::Here(control), _) => {
                 here(&seats, control, &mut worker, service.clone(), &stop).await;
                 PAUSE
             }
-            (Seat::There(leader), Some(listener)) => {
+            (LeaderState::There(leader), Some(listener)) => {
                 there(
                     &seats,
                     &listener,
@@ -69,7 +74,7 @@ async fn here(
     seats: &Seats,
     control: Control,
     worker: &mut Worker,
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     stop: &CancellationToken,
 ) {
     let (control_end, worker_end) = prism_protocol::pair();
@@ -95,7 +100,7 @@ async fn there(
     listener: &ClusterListener,
     leader: &str,
     worker: &mut Worker,
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     stop: &CancellationToken,
 ) {
     let dialling = async {
@@ -121,7 +126,7 @@ async fn there(
     let carried = tokio::spawn(carry_greeted(greeted, far, service));
     let mut seats = seats.clone();
     let over = async {
-        while matches!(seats.look(), Seat::There(now) if now == leader) {
+        while matches!(seats.look(), LeaderState::There(now) if now == leader) {
             seats.changed().await;
         }
     };

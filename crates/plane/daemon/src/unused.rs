@@ -81,11 +81,13 @@ pub(crate) async fn put_aside(data: &Path) -> Result<(), NodeError> {
 }
 
 async fn state(data: &Path) -> Result<State, NodeError> {
-    let remains = prism_raft::remains(&data.join("store"), ALONE).await;
-    let remains = remains.map_err(NodeError::Store)?;
-    let items = State::LOAD_PREFIXES.iter().map(|of| remains.items(of));
+    let offline_store = prism_raft::open_offline(&data.join("store"), ALONE).await;
+    let offline_store = offline_store.map_err(NodeError::Store)?;
+    let items = State::LOAD_PREFIXES
+        .iter()
+        .map(|of| offline_store.items(of));
     let items: Result<Vec<_>, _> = items.collect();
-    remains.close().await;
+    offline_store.close().await;
     let items = items.map_err(crate::recover::store_failed(&data.join("store")))?;
     let items = items.into_iter().flatten();
     State::load(items.map(|item| (item.key, item.value)))

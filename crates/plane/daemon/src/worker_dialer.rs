@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::{JoinConfig, enter, resolve};
-use crate::remembered::Remembered;
+use crate::saved_addresses::Remembered;
 
 /// Of more servers than these some are long gone.
 const SERVERS_MAX: usize = 64;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use prism_cluster::{Dialled, Membership, probe, unix_now};
 use prism_pki::{ClusterId, Pin, Role, again_in};
-use prism_protocol::NodeService;
+use prism_protocol::NodeRpc;
 use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
 use prism_store::BoxFuture;
@@ -23,10 +23,10 @@ use crate::error::NodeError;
 use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock, resolve};
 use crate::node::{STOP_WAIT, Vital, open_worker};
-use crate::remembered::Remembered;
+use crate::saved_addresses::Remembered;
 use crate::worker_dialer::{Dialer, is_out};
 use crate::worker_status::note_session;
-use crate::{NodeConfig, StartedAs, format, started_as, strict};
+use crate::{NodeConfig, StartedAs, format, join_check, started_as};
 
 /// Between two attempts to reach a server: at first, and at most.
 const SOON: Duration = Duration::from_millis(200);
@@ -87,7 +87,7 @@ pub fn start_worker(
         let mut config = config;
         config.join = Some(joining.clone());
         let kept = Membership::load(data).map_err(NodeError::Member)?;
-        strict::check(&config, kept.as_ref(), None).await?;
+        join_check::check(&config, kept.as_ref(), None).await?;
         let (own, me) = member(&config, &joining).await?;
         let settings = (config.clone(), own.clone());
         let opening = tokio::task::spawn_blocking(move || open_worker(&settings.0, &settings.1));
@@ -256,7 +256,7 @@ fn spread(wait: Duration) -> Duration {
 async fn serve(
     dialled: Dialled,
     worker: &mut Worker,
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     stop: &CancellationToken,
 ) -> Option<WireError> {
     let greeted = tokio::select! {

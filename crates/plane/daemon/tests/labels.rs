@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use net::Net;
 use prism_control::Control;
-use prism_protocol::{Hello, NodeService, Readings, ToControl, WorkerEnd, pair};
+use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_raft::{Config, RaftStore, open};
 use prism_store::Store;
 use prism_transport::carry_control;
@@ -102,7 +102,7 @@ async fn until(what: &str, mut is: impl FnMut() -> bool) {
 }
 
 /// A node that refuses all calls: the far end of a connection that is over.
-async fn nobody() -> Arc<dyn NodeService> {
+async fn nobody() -> Arc<dyn NodeRpc> {
     let (here, mut there) = tokio::io::duplex(64);
     let (_end, far) = pair();
     there.write_all(b"PRSM\x01\0\x01\0").await.unwrap();
@@ -114,7 +114,7 @@ async fn nobody() -> Arc<dyn NodeService> {
 struct Node<'s> {
     servers: &'s [Server],
     with: Option<(u64, WorkerEnd)>,
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     /// Labels that a server has taken at the session's begin, where one cannot be said to have them yet.
     greetings: u32,
 }

@@ -5,8 +5,8 @@ use prism_spec::{Attachments, ImageRef, IsolationSpec, NamedVolume};
 use prism_state::{NodeMisfit, NodeRecord, State, lacks, lacks_attached};
 use prism_types::{FailureCause, Id, Name, NodeId, Rejection, Resources};
 
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
 use crate::{pulls, volumes};
 
 /// A job or a sandbox.
@@ -24,8 +24,8 @@ pub(crate) struct Work<'a> {
 }
 
 /// A node's refusal as one of a field.
-pub(crate) fn about(field: &str, e: Rejection) -> Refusal {
-    Refusal::from(Rejection {
+pub(crate) fn about(field: &str, e: Rejection) -> ApiError {
+    ApiError::from(Rejection {
         message: format!("{field}: {}", e.message),
         ..e
     })
@@ -65,7 +65,7 @@ impl Work<'_> {
         if !self.attached.secrets.is_empty()
             && let Some(name) = app.control.read(is_there).await
         {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "secrets: namespace {} has no secret {name}; create it with: prismctl secret set {name} (local runs have separate secrets)",
                 self.namespace
             ))
@@ -123,7 +123,7 @@ impl Work<'_> {
                     .await
                     .is_some()
             {
-                return Err(Refusal::invalid(format!(
+                return Err(ApiError::invalid(format!(
                     "volumes: a persistent volume named {} already exists; set `keep: true` to use it, or choose another name",
                     volume.name
                 )));
@@ -168,7 +168,7 @@ impl Work<'_> {
         attached
             .volumes
             .retain(|volume| volume.size.is_none() || volume.managed.is_some());
-        let misfit = |node: &NodeRecord| {
+        let infeasible_reason = |node: &NodeRecord| {
             // Room can be made on a disk, and a node that offers nothing now may later.
             let has = Resources {
                 disk: node.facts.disk.max(node.capacity.disk),
@@ -189,7 +189,7 @@ impl Work<'_> {
         };
         let all = || state.nodes().map(|node| node.record());
         let fitting: Vec<NodeId> = all()
-            .filter(|node| misfit(node).is_none())
+            .filter(|node| infeasible_reason(node).is_none())
             .take(most)
             .map(|node| node.id)
             .collect();
@@ -198,11 +198,11 @@ impl Work<'_> {
         }
         let reasons: Vec<String> = all()
             .take(3)
-            .filter_map(|node| Some(format!("{} {}", node.name, misfit(node)?)))
+            .filter_map(|node| Some(format!("{} {}", node.name, infeasible_reason(node)?)))
             .collect();
         let cause = all()
             .take(3)
-            .filter_map(|node| misfit(node)?.cause)
+            .filter_map(|node| infeasible_reason(node)?.cause)
             .find(|cause| *cause == FailureCause::NodeTooSmall)
             .unwrap_or(FailureCause::NoSuitableNode);
         let message = format!(
@@ -210,6 +210,6 @@ impl Work<'_> {
             self.noun,
             reasons.join("; ")
         );
-        Err(Refusal::invalid(message).with_cause(cause))
+        Err(ApiError::invalid(message).with_cause(cause))
     }
 }

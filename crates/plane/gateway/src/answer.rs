@@ -6,7 +6,7 @@ use axum::http::{Response, StatusCode};
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
 
 /// Offset of the first byte of an answer that is a piece of output.
 pub(crate) const X_OFFSET: HeaderName = HeaderName::from_static("x-offset");
@@ -16,7 +16,7 @@ pub(crate) const X_ATTEMPT: HeaderName = HeaderName::from_static("x-attempt");
 /// JSON with the status that the table says for success (the pipeline sets it).
 pub(crate) fn json(value: &impl Serialize) -> Answered<Response<Body>> {
     let bytes = serde_json::to_vec(value).map_err(|e| {
-        Refusal::new(
+        ApiError::new(
             prism_types::Reason::Internal,
             format!("cannot encode the response as JSON: {e}"),
         )
@@ -64,6 +64,6 @@ pub(crate) fn page_of_texts(
         .map(serde_json::value::RawValue::from_string)
         .collect::<Result<Vec<_>, _>>();
     let items =
-        items.map_err(|why| Refusal::new(prism_types::Reason::Internal, why.to_string()))?;
+        items.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))?;
     json(&prism_api::Page { items, next })
 }

@@ -14,12 +14,12 @@ use prism_state::{Command, Reply, Subject};
 use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
-use crate::ask::Ask;
-use crate::desk::{self, Desk};
+use crate::api_error::Answered;
+use crate::api_request::ApiRequest;
 use crate::idempotency::Replays;
+use crate::leader_router::{self, LeaderRouter};
+use crate::memory_budget::MemoryBudget;
 use crate::metrics::Metrics;
-use crate::refuse::Answered;
-use crate::room::Room;
 use crate::stream::Streams;
 use crate::{
     GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
@@ -37,14 +37,14 @@ pub(crate) struct Common {
     /// The OpenAPI document, rendered on first use.
     openapi: std::sync::OnceLock<Bytes>,
     /// Room for large request bodies, and for small ones.
-    pub(crate) bodies: Room,
-    pub(crate) small_bodies: Room,
+    pub(crate) bodies: MemoryBudget,
+    pub(crate) small_bodies: MemoryBudget,
     /// Held while a large submission is read: one at a time.
     pub(crate) reader: tokio::sync::Mutex<()>,
     /// Held while a managed volume is made or removed.
     pub(crate) volumes: tokio::sync::Mutex<()>,
     /// Room for whole answers that are being sent.
-    pub(crate) answers: Room,
+    pub(crate) answers: MemoryBudget,
     /// Answers that are written while they are sent.
     pub(crate) streams: Streams,
     /// Places for those who follow: fewer than connections, so that others are still answered.
@@ -52,7 +52,7 @@ pub(crate) struct Common {
     /// Held while one thing is looked at and then changed.
     pub(crate) locks: crate::locks::Locks,
     /// Room on disk for bodies that come in.
-    pub(crate) spooled: Room,
+    pub(crate) spooled: MemoryBudget,
     /// The backup that comes in.
     pub(crate) incoming: backups::Incoming,
     pub(crate) address: String,
@@ -98,16 +98,20 @@ impl App {
 impl Common {
     pub(crate) fn new(config: GatewayConfig, address: String) -> Self {
         Self {
-            started: desk::now(),
+            started: leader_router::now(),
             openapi: std::sync::OnceLock::new(),
-            bodies: Room::new("large request bodies", config.bodies_max, config.room_wait),
-            small_bodies: Room::new("request bodies", config.small_bodies_max, config.room_wait),
+            bodies: MemoryBudget::new("large request bodies", config.bodies_max, config.room_wait),
+            small_bodies: MemoryBudget::new(
+                "request bodies",
+                config.small_bodies_max,
+                config.room_wait,
+            ),
             volumes: tokio::sync::Mutex::default(),
             reader: tokio::sync::Mutex::default(),
-            answers: Room::new("answers", config.answers_max, config.room_wait),
+            answers: MemoryBudget::new("answers", config.answers_max, config.room_wait),
             streams: Streams::default(),
             locks: crate::locks::Locks::default(),
-            spooled: Room::new("uploads", config.spool_max, config.room_wait),
+            spooled: MemoryBudget::new("uploads", config.spool_max, config.room_wait),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
             )),
@@ -124,27 +128,32 @@ impl Common {
 /// Where requests come in: from people and programs, or from another server that hands them on.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) router: Arc<LeaderRouter>,
     pub(crate) handed_on: bool,
 }
 
 impl App {
     /// Proposes a change for whoever asks: with their key, and with an audit event.
-    pub(crate) async fn propose(&self, ask: &Ask, command: Command) -> Result<Reply, Rejection> {
-        let (key, origin) = (ask.key.clone(), ask.origin());
-        ask.effect
+    pub(crate) async fn propose(
+        &self,
+        request: &ApiRequest,
+        command: Command,
+    ) -> Result<Reply, Rejection> {
+        let (key, origin) = (request.key.clone(), request.origin());
+        request
+            .effect
             .record(self.control.propose_for(command, key, origin).await)
     }
 
     /// The namespace that a request works in.
-    pub(crate) async fn namespace(&self, ask: &Ask) -> Answered<prism_types::Name> {
-        let own = ask
+    pub(crate) async fn namespace(&self, request: &ApiRequest) -> Answered<prism_types::Name> {
+        let own = request
             .caller
             .as_ref()
             .and_then(|caller| caller.scope.namespaces.as_ref())
             .filter(|all| all.len() == 1)
             .and_then(|all| all.first());
-        let text = ask
+        let text = request
             .query
             .text("namespace")
             .or(own.map(prism_types::Name::as_str))
@@ -152,7 +161,7 @@ impl App {
         Ok(self
             .control
             .read(|s| {
-                s.find_namespace(text, &ask.sight())
+                s.find_namespace(text, &request.visibility())
                     .map(|found| found.name.clone())
             })
             .await?)
@@ -161,17 +170,17 @@ impl App {
     /// Does a thing on a node for whoever asks, and has an audit event kept unless it was certainly not done.
     pub(crate) async fn on_node<T>(
         &self,
-        ask: &Ask,
+        request: &ApiRequest,
         subject: Subject,
         work: impl Future<Output = Result<T, Rejection>>,
     ) -> Answered<T> {
-        let done = ask.effect.record(work.await);
+        let done = request.effect.record(work.await);
         let outcome = match &done {
             Ok(_) => Outcome::Applied,
             Err(why) => why.outcome,
         };
         if outcome != Outcome::NotApplied
-            && let Some(origin) = ask.origin()
+            && let Some(origin) = request.origin()
         {
             self.control
                 .note(Command::Note { subject, outcome }, origin)
@@ -196,8 +205,8 @@ pub(crate) async fn to_the_end(
 }
 
 /// A router with exactly the rows of the table.
-pub(crate) fn router(entry: Entry) -> Router {
-    let mut router = Router::new();
+pub(crate) fn http_router(entry: Entry) -> Router {
+    let mut http_router = Router::new();
     for route in ROUTES {
         let filter = match route.method {
             Method::Get => MethodFilter::GET,
@@ -209,7 +218,7 @@ pub(crate) fn router(entry: Entry) -> Router {
             pipeline::run(entry, Some(route), params.0, request)
         };
         // The name of an image has slashes, which a proxy may have unescaped.
-        router = router.route(
+        http_router = http_router.route(
             &route.path.replace("images/{", "images/{*"),
             on(filter, handler),
         );
@@ -217,7 +226,7 @@ pub(crate) fn router(entry: Entry) -> Router {
     let unknown = move |State(entry): State<Entry>, request: Request<Body>| {
         pipeline::run(entry, None, Ok(Vec::new()), request)
     };
-    router
+    http_router
         .fallback(unknown)
         .method_not_allowed_fallback(unknown)
         .with_state(entry)
@@ -259,107 +268,117 @@ fn openapi(app: &App) -> Response<Body> {
     clippy::too_many_lines,
     reason = "a table, with a line for each and no catch-all"
 )]
-pub(crate) async fn dispatch(app: &Arc<App>, route: &Route, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn dispatch(
+    app: &Arc<App>,
+    route: &Route,
+    request: ApiRequest,
+) -> Answered<Response<Body>> {
     match route.op {
-        Op::Health => health::get(app, &ask).await,
+        Op::Health => health::get(app, &request).await,
         Op::Metrics => health::metrics(app).await,
         Op::OpenApi | Op::OpenApiVersioned => Ok(openapi(app)),
-        Op::ClusterGet => cluster::get(app, &ask).await,
-        Op::ClusterMembers => cluster::members(app, &ask).await,
-        Op::PeerList | Op::PeerRemove => peers::serve(app, route.op, ask).await,
+        Op::ClusterGet => cluster::get(app, &request).await,
+        Op::ClusterMembers => cluster::members(app, &request).await,
+        Op::PeerList | Op::PeerRemove => peers::serve(app, route.op, request).await,
         Op::KeyList => gossip_keys::list(app).await,
-        Op::KeyInstall | Op::KeyUse | Op::KeyRemove => gossip_keys::act(app, route.op, ask).await,
+        Op::KeyInstall | Op::KeyUse | Op::KeyRemove => {
+            gossip_keys::act(app, route.op, request).await
+        }
         Op::ClusterResources => cluster::resources(app).await,
-        Op::ClusterBackup | Op::ClusterRestore => backups::act(app, &ask).await,
-        Op::NodeList => nodes::list(app, &ask).await,
-        Op::NodeGet => nodes::get(app, &ask).await,
-        Op::NodeResources => nodes::resources(app, &ask).await,
-        Op::NodeHealth => nodes::health(app, &ask).await,
-        Op::NodeLabel => nodes::label(app, ask).await,
-        Op::NodeDrain => nodes::drain(app, ask).await,
-        Op::NodeCordon | Op::NodeUncordon => nodes::cordon(app, route.op, ask).await,
-        Op::NodeRemove => nodes::remove(app, ask).await,
-        Op::JobSubmit => submit::job(app, ask).await,
-        Op::JobList => jobs::list(app, &ask).await,
-        Op::JobGet => jobs::get(app, &ask).await,
-        Op::JobTasks => tasks::list(app, &ask).await,
-        Op::JobResults => results::stream(app, &ask).await,
-        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput => crate::log_events::serve(app, ask).await,
-        Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => jobs::act(app, ask).await,
-        Op::JobRemove | Op::SweepRemove => jobs::remove(app, &ask).await,
-        Op::SweepSubmit => submit::sweep(app, ask).await,
-        Op::SweepList => sweeps::list(app, &ask).await,
-        Op::SweepGet => sweeps::get(app, &ask).await,
-        Op::SweepResults => sweeps::results(app, &ask).await,
-        Op::SweepCancel | Op::SweepPause | Op::SweepResume => sweeps::act(app, ask).await,
-        Op::SweepExtend | Op::SweepFinish => sweeps::act(app, ask).await,
-        Op::SandboxCreate => submit::sandbox(app, ask).await,
-        Op::SandboxList => sandboxes::list(app, &ask).await,
-        Op::SandboxGet => sandboxes::get(app, &ask).await,
-        Op::SandboxDelete => sandboxes::delete(app, ask).await,
-        Op::SandboxTimeout => sandboxes::timeout(app, ask).await,
-        Op::ExecStart => execs::start(app, ask).await,
-        Op::ExecList => execs::list(app, &ask).await,
-        Op::ExecGet => execs::get(app, &ask).await,
-        Op::ExecInput => execs::input(app, ask).await,
-        Op::ExecSignal => execs::signal(app, &ask).await,
-        Op::ExecResize => execs::resize(app, &ask).await,
-        Op::SandboxSignal => execs::signal_all(app, &ask).await,
-        Op::FileGet | Op::FileEntries => files::get(app, &ask).await,
-        Op::FilePut => files::put(app, ask).await,
-        Op::FileDelete => files::delete(app, &ask).await,
-        Op::SandboxStop => sandboxes::stop(app, &ask).await,
-        Op::SandboxStart => sandboxes::start(app, &ask).await,
-        Op::ExecEvents => execs::events(app, ask).await,
-        Op::ArchiveGet => files::pack(app, &ask).await,
-        Op::ArchivePut => files::unpack(app, &ask).await,
-        Op::ChannelOpen => crate::channels::open(app, &ask).await,
-        Op::ChannelRead => crate::channels::read(app, &ask).await,
-        Op::ChannelWrite => crate::channels::write(app, &ask).await,
-        Op::ChannelClose => crate::channels::close(app, &ask).await,
-        Op::SnapshotListAll => snapshots::list_all(app, &ask).await,
-        Op::SnapshotDelete => to_the_end(snapshots::delete(app.clone(), ask)).await,
-        Op::SnapshotList => snapshots::list(app, &ask).await,
-        Op::SnapshotCreate => to_the_end(snapshots::create(app.clone(), ask)).await,
-        Op::TokenCreate => tokens::create(app, ask).await,
-        Op::TokenList => tokens::list(app, &ask).await,
-        Op::TokenRevoke => tokens::revoke(app, ask).await,
-        Op::NamespaceList => namespaces::list(app, &ask).await,
-        Op::NamespaceGet => namespaces::get(app, &ask).await,
-        Op::NamespacePut => namespaces::put(app, ask).await,
-        Op::NamespaceRetention => namespaces::retention(app, &ask).await,
-        Op::NamespaceRemove => namespaces::remove(app.clone(), ask).await,
+        Op::ClusterBackup | Op::ClusterRestore => backups::act(app, &request).await,
+        Op::NodeList => nodes::list(app, &request).await,
+        Op::NodeGet => nodes::get(app, &request).await,
+        Op::NodeResources => nodes::resources(app, &request).await,
+        Op::NodeHealth => nodes::health(app, &request).await,
+        Op::NodeLabel => nodes::label(app, request).await,
+        Op::NodeDrain => nodes::drain(app, request).await,
+        Op::NodeCordon | Op::NodeUncordon => nodes::cordon(app, route.op, request).await,
+        Op::NodeRemove => nodes::remove(app, request).await,
+        Op::JobSubmit => submit::job(app, request).await,
+        Op::JobList => jobs::list(app, &request).await,
+        Op::JobGet => jobs::get(app, &request).await,
+        Op::JobTasks => tasks::list(app, &request).await,
+        Op::JobResults => results::stream(app, &request).await,
+        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput => {
+            crate::log_events::serve(app, request).await
+        }
+        Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
+            jobs::act(app, request).await
+        }
+        Op::JobRemove | Op::SweepRemove => jobs::remove(app, &request).await,
+        Op::SweepSubmit => submit::sweep(app, request).await,
+        Op::SweepList => sweeps::list(app, &request).await,
+        Op::SweepGet => sweeps::get(app, &request).await,
+        Op::SweepResults => sweeps::results(app, &request).await,
+        Op::SweepCancel | Op::SweepPause | Op::SweepResume => sweeps::act(app, request).await,
+        Op::SweepExtend | Op::SweepFinish => sweeps::act(app, request).await,
+        Op::SandboxCreate => submit::sandbox(app, request).await,
+        Op::SandboxList => sandboxes::list(app, &request).await,
+        Op::SandboxGet => sandboxes::get(app, &request).await,
+        Op::SandboxDelete => sandboxes::delete(app, request).await,
+        Op::SandboxTimeout => sandboxes::timeout(app, request).await,
+        Op::ExecStart => execs::start(app, request).await,
+        Op::ExecList => execs::list(app, &request).await,
+        Op::ExecGet => execs::get(app, &request).await,
+        Op::ExecInput => execs::input(app, request).await,
+        Op::ExecSignal => execs::signal(app, &request).await,
+        Op::ExecResize => execs::resize(app, &request).await,
+        Op::SandboxSignal => execs::signal_all(app, &request).await,
+        Op::FileGet | Op::FileEntries => files::get(app, &request).await,
+        Op::FilePut => files::put(app, request).await,
+        Op::FileDelete => files::delete(app, &request).await,
+        Op::SandboxStop => sandboxes::stop(app, &request).await,
+        Op::SandboxStart => sandboxes::start(app, &request).await,
+        Op::ExecEvents => execs::events(app, request).await,
+        Op::ArchiveGet => files::pack(app, &request).await,
+        Op::ArchivePut => files::unpack(app, &request).await,
+        Op::ChannelOpen => crate::channels::open(app, &request).await,
+        Op::ChannelRead => crate::channels::read(app, &request).await,
+        Op::ChannelWrite => crate::channels::write(app, &request).await,
+        Op::ChannelClose => crate::channels::close(app, &request).await,
+        Op::SnapshotListAll => snapshots::list_all(app, &request).await,
+        Op::SnapshotDelete => to_the_end(snapshots::delete(app.clone(), request)).await,
+        Op::SnapshotList => snapshots::list(app, &request).await,
+        Op::SnapshotCreate => to_the_end(snapshots::create(app.clone(), request)).await,
+        Op::TokenCreate => tokens::create(app, request).await,
+        Op::TokenList => tokens::list(app, &request).await,
+        Op::TokenRevoke => tokens::revoke(app, request).await,
+        Op::NamespaceList => namespaces::list(app, &request).await,
+        Op::NamespaceGet => namespaces::get(app, &request).await,
+        Op::NamespacePut => namespaces::put(app, request).await,
+        Op::NamespaceRetention => namespaces::retention(app, &request).await,
+        Op::NamespaceRemove => namespaces::remove(app.clone(), request).await,
         Op::CaGet => ca::get(app).await,
-        Op::CaDeny | Op::CaAllow | Op::CaIssue | Op::CaRotate => ca::act(app, ask).await,
-        Op::JoinTokenCreate => join_tokens::create(app, ask).await,
-        Op::JoinTokenList => join_tokens::list(app, &ask).await,
-        Op::JoinTokenRevoke => join_tokens::revoke(app, ask).await,
-        Op::EventList => events::list(app, &ask).await,
+        Op::CaDeny | Op::CaAllow | Op::CaIssue | Op::CaRotate => ca::act(app, request).await,
+        Op::JoinTokenCreate => join_tokens::create(app, request).await,
+        Op::JoinTokenList => join_tokens::list(app, &request).await,
+        Op::JoinTokenRevoke => join_tokens::revoke(app, request).await,
+        Op::EventList => events::list(app, &request).await,
         Op::EventVerify => events::verify(app).await,
-        Op::Explain => explain::get(app, &ask).await,
-        Op::ImageLoad => images::load(app, &ask).await,
-        Op::ContentMissing => crate::contents::missing(app, &ask).await,
-        Op::ContentWrite => crate::contents::write(app, &ask).await,
-        Op::JobFiles => crate::outputs::list(app, &ask).await,
-        Op::JobFile => crate::outputs::get(app, &ask).await,
-        Op::SecretList => crate::secrets::list(app, &ask).await,
-        Op::SecretGet => crate::secrets::get(app, &ask).await,
-        Op::SecretSet => crate::secrets::set(app, &ask).await,
-        Op::SecretRemove => crate::secrets::remove(app, &ask).await,
-        Op::VolumeList => crate::volumes::list(app, &ask).await,
-        Op::VolumeGet => crate::volumes::get(app, &ask).await,
-        Op::VolumePut => crate::volumes::put(app, &ask).await,
-        Op::VolumeRemove => crate::volumes::remove(app, &ask).await,
-        Op::ImagePull => crate::pulls::pull(app, &ask).await,
-        Op::PullList => crate::pulls::list(app, &ask).await,
-        Op::ImageGet => crate::pulls::get(app, &ask).await,
-        Op::ImageRemove => crate::pulls::remove(app, &ask).await,
-        Op::JobSubmissionGet | Op::SweepSubmissionGet => crate::resubmit::get(app, &ask).await,
-        Op::WebhookList => crate::webhooks::list(app, &ask).await,
-        Op::WebhookGet => crate::webhooks::get(app, &ask).await,
-        Op::WebhookPut => crate::webhooks::put(app, &ask).await,
-        Op::WebhookRemove => crate::webhooks::remove(app, &ask).await,
-        Op::WebhookTest => crate::webhooks::test(app, &ask).await,
-        Op::ImageList => images::list(app, &ask).await,
+        Op::Explain => explain::get(app, &request).await,
+        Op::ImageLoad => images::load(app, &request).await,
+        Op::ContentMissing => crate::contents::missing(app, &request).await,
+        Op::ContentWrite => crate::contents::write(app, &request).await,
+        Op::JobFiles => crate::outputs::list(app, &request).await,
+        Op::JobFile => crate::outputs::get(app, &request).await,
+        Op::SecretList => crate::secrets::list(app, &request).await,
+        Op::SecretGet => crate::secrets::get(app, &request).await,
+        Op::SecretSet => crate::secrets::set(app, &request).await,
+        Op::SecretRemove => crate::secrets::remove(app, &request).await,
+        Op::VolumeList => crate::volumes::list(app, &request).await,
+        Op::VolumeGet => crate::volumes::get(app, &request).await,
+        Op::VolumePut => crate::volumes::put(app, &request).await,
+        Op::VolumeRemove => crate::volumes::remove(app, &request).await,
+        Op::ImagePull => crate::pulls::pull(app, &request).await,
+        Op::PullList => crate::pulls::list(app, &request).await,
+        Op::ImageGet => crate::pulls::get(app, &request).await,
+        Op::ImageRemove => crate::pulls::remove(app, &request).await,
+        Op::JobSubmissionGet | Op::SweepSubmissionGet => crate::resubmit::get(app, &request).await,
+        Op::WebhookList => crate::webhooks::list(app, &request).await,
+        Op::WebhookGet => crate::webhooks::get(app, &request).await,
+        Op::WebhookPut => crate::webhooks::put(app, &request).await,
+        Op::WebhookRemove => crate::webhooks::remove(app, &request).await,
+        Op::WebhookTest => crate::webhooks::test(app, &request).await,
+        Op::ImageList => images::list(app, &request).await,
     }
 }

@@ -10,8 +10,8 @@ use prism_state::TokenRecord;
 use prism_types::{Reason, Scope, TimeMs, TokenId};
 use sha2::{Digest, Sha256};
 
+use crate::api_error::{Answered, ApiError};
 use crate::client::Client;
-use crate::refuse::{Answered, Refusal};
 
 /// Hexadecimal digits of a secret: 256 bits.
 const SECRET_DIGITS: usize = 64;
@@ -113,7 +113,7 @@ pub(crate) async fn check(
         })
         .await;
     if !any {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Unauthenticated,
             format!("no token is configured on this server, so every request is refused; {hint}"),
         )
@@ -156,7 +156,7 @@ fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> Answered<Caller>
     }
 }
 
-fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Refusal {
+fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> ApiError {
     let name = &record.name;
     let message = match why {
         Denied::Role(needed) => {
@@ -172,7 +172,7 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Re
             )
         }
     };
-    let refusal = Refusal::new(Reason::Forbidden, message).detail("role", role.as_str());
+    let refusal = ApiError::new(Reason::Forbidden, message).detail("role", role.as_str());
     match why {
         Denied::Role(needed) => refusal.detail("needed", needed.as_str()),
         Denied::Scope => refusal
@@ -197,8 +197,8 @@ pub(crate) async fn is_good(control: &Control, caller: &Caller) -> bool {
     control.read(record).await
 }
 
-fn unauthenticated(message: &str) -> Refusal {
-    Refusal::new(Reason::Unauthenticated, message)
+fn unauthenticated(message: &str) -> ApiError {
+    ApiError::new(Reason::Unauthenticated, message)
 }
 
 fn bearer(header: &[u8]) -> Option<&str> {

@@ -13,10 +13,10 @@ use prism_state::{Command, Subject};
 use prism_types::{Outcome, Reason, TokenId};
 use tokio::sync::Mutex;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::config::DiskRoom;
-use crate::refuse::{Answered, Refusal};
 use crate::stream::Sink;
 use crate::{answer, stream};
 
@@ -34,10 +34,10 @@ struct Upload {
     last: u64,
 }
 
-fn no_room(why: &io::Error) -> Refusal {
+fn no_room(why: &io::Error) -> ApiError {
     let message =
         format!("cannot store the backup on the server's disk: {why}; nothing was changed");
-    Refusal::new(Reason::Pressure, message)
+    ApiError::new(Reason::Pressure, message)
 }
 
 /// On a thread that may block.
@@ -50,14 +50,14 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Takes one, or restores one.
-pub(crate) async fn act(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    match ask.route.op {
-        Op::ClusterRestore => restore(app, ask).await,
-        _ => backup(app, ask).await,
+pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    match request.route.op {
+        Op::ClusterRestore => restore(app, request).await,
+        _ => backup(app, request).await,
     }
 }
 
-async fn backup(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+async fn backup(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
     let room = app.config.disk.as_ref().map(|gauge| gauge.read());
     let dir = match room {
@@ -72,7 +72,7 @@ async fn backup(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         Ok(file)
     });
     let file = file.await?;
-    if let Some(origin) = ask.origin() {
+    if let Some(origin) = request.origin() {
         // Who has a copy of everything is worth knowing.
         let (subject, outcome) = (Subject::Cluster, Outcome::Applied);
         let note = Command::Note { subject, outcome };
@@ -111,10 +111,10 @@ async fn send(file: File, sink: Sink) {
     }
 }
 
-async fn restore(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+async fn restore(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     app.control.read(prism_state::is_restorable).await?;
-    let offset = ask.query.number("offset").unwrap_or(0);
-    let token = ask.caller.as_ref().map(|caller| caller.token);
+    let offset = request.query.number("offset").unwrap_or(0);
+    let token = request.caller.as_ref().map(|caller| caller.token);
     let mut incoming = app.incoming.0.lock().await;
     if offset == 0 {
         let dir = app.config.spool.clone();
@@ -131,13 +131,13 @@ async fn restore(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         Some(upload) if received_is(&upload, token, offset) => upload,
         other => {
             *incoming = other;
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "received a backup chunk at offset {offset}, expected offset {expected}; nothing was changed, restart the upload"
             ))
             .detail("offset", expected));
         }
     };
-    let body = ask.body.clone();
+    let body = request.body.clone();
     let upload = blocking(move || {
         // The answer to its last piece may have been lost.
         upload.file.seek(io::SeekFrom::Start(offset))?;
@@ -149,14 +149,14 @@ async fn restore(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     });
     let upload = upload.await?;
     let received = upload.size;
-    if ask.query.flag("more") {
+    if request.query.flag("more") {
         *incoming = Some(upload);
         let mut view = view(received);
         view.restored = false;
         return answer::json(&view);
     }
     drop(incoming);
-    let done = app.control.restore(Box::new(upload.file), ask.origin());
+    let done = app.control.restore(Box::new(upload.file), request.origin());
     let done = done.await?;
     answer::json(&RestoreView {
         cluster: Some(done.head.cluster),

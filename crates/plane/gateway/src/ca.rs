@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaAllow, CaDeny, CaView, DeniedView, JoinedView, Op};
-use prism_state::{Command, Whom};
+use prism_state::{Command, DenyTarget};
 use prism_types::NodeId;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, certificates, join_tokens};
 
 /// Most of those who are kept out that are named in one answer.
@@ -21,7 +21,7 @@ pub(crate) fn hex(bytes: &[u8; 32]) -> String {
 }
 
 /// Whom a request means: a node by its name or id, or a certificate by its fingerprint.
-async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> Answered<Whom> {
+async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> Answered<DenyTarget> {
     match (node, certificate) {
         (Some(text), None) => {
             let find = |s: &prism_state::State| -> Option<NodeId> {
@@ -29,20 +29,22 @@ async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> Answe
                 text.parse().ok().or(member.map(|m| m.id))
             };
             let found = app.control.read(find).await;
-            found.map(Whom::Node).ok_or_else(|| {
-                Refusal::not_found(format!(
+            found.map(DenyTarget::Node).ok_or_else(|| {
+                ApiError::not_found(format!(
                     "{text:?} is neither the name of a cluster member nor a node id"
                 ))
             })
         }
         (None, Some(text)) => {
             let digits: String = text.chars().filter(|c| *c != ':').collect();
-            fingerprint(&digits).map(Whom::Certificate).ok_or_else(|| {
-                let what = "certificate must be a SHA-256 fingerprint of 64 hex digits";
-                Refusal::invalid(what).detail("field", "certificate")
-            })
+            fingerprint(&digits)
+                .map(DenyTarget::Certificate)
+                .ok_or_else(|| {
+                    let what = "certificate must be a SHA-256 fingerprint of 64 hex digits";
+                    ApiError::invalid(what).detail("field", "certificate")
+                })
         }
-        _ => Err(Refusal::invalid(
+        _ => Err(ApiError::invalid(
             "specify exactly one of node and certificate",
         )),
     }
@@ -90,12 +92,12 @@ pub(crate) async fn get(app: &Arc<App>) -> Answered<Response<Body>> {
                 .take(NAMED)
                 .map(|d| DeniedView {
                     node: match d.whom {
-                        Whom::Node(id) => Some(id),
-                        Whom::Certificate(_) => None,
+                        DenyTarget::Node(id) => Some(id),
+                        DenyTarget::Certificate(_) => None,
                     },
                     certificate: match d.whom {
-                        Whom::Node(_) => None,
-                        Whom::Certificate(sha) => Some(hex(&sha)),
+                        DenyTarget::Node(_) => None,
+                        DenyTarget::Certificate(sha) => Some(hex(&sha)),
                     },
                     why: d.why.clone(),
                     since: d.since,
@@ -107,30 +109,30 @@ pub(crate) async fn get(app: &Arc<App>) -> Answered<Response<Body>> {
 }
 
 /// Changes something of it.
-pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    match ask.route.op {
-        Op::CaDeny => deny(app, ask).await,
-        Op::CaAllow => allow(app, ask).await,
-        Op::CaIssue => certificates::issue(app, ask).await,
-        _ => certificates::rotate(app, ask).await,
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    match request.route.op {
+        Op::CaDeny => deny(app, request).await,
+        Op::CaAllow => allow(app, request).await,
+        Op::CaIssue => certificates::issue(app, request).await,
+        _ => certificates::rotate(app, request).await,
     }
 }
 
-async fn deny(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: CaDeny = ask.json()?;
+async fn deny(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: CaDeny = request.json()?;
     let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
-    if let Whom::Node(id) = whom {
+    if let DenyTarget::Node(id) = whom {
         crate::peers::can_do_without(app, id).await?;
     }
     let why = body.why;
     let command = Command::Deny { whom, why };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     get(app).await
 }
 
-async fn allow(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: CaAllow = ask.json()?;
+async fn allow(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: CaAllow = request.json()?;
     let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
-    app.propose(&ask, Command::Allow { whom }).await?;
+    app.propose(&request, Command::Allow { whom }).await?;
     get(app).await
 }

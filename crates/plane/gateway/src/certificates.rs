@@ -12,10 +12,10 @@ use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::ca::hex;
-use crate::refuse::{Answered, Refusal};
 use crate::submit::unexpected;
 use crate::tokens::{check_name, limit_of};
 use crate::{answer, auth, ca};
@@ -70,15 +70,15 @@ pub trait Authority: Debug + Send + Sync {
 
 fn authority(app: &App) -> Answered<Arc<dyn Authority>> {
     app.config.authority.clone().ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             Reason::Unsupported,
             "this server has no certificate authority yet: start it with --serf, or with a non-loopback API address",
         )
     })
 }
 
-pub(crate) async fn issue(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: CaIssue = ask.json()?;
+pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+    let body: CaIssue = api_request.json()?;
     check_name(&body.name)?;
     let authority = authority(app)?;
     let scope = Scope {
@@ -87,14 +87,14 @@ pub(crate) async fn issue(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         verbs: limit_of("verbs", body.verbs.as_ref())?,
     };
     let length = parse_duration(&body.expires_in)
-        .map_err(|why| Refusal::invalid(why).detail("field", "expires_in"))?;
+        .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     if length.0 < 1_000 || length.0 > LIFE_MAX.0 {
         let what = "a certificate's lifetime must be between 1 second and 90 days";
-        return Err(Refusal::invalid(what).detail("field", "expires_in"));
+        return Err(ApiError::invalid(what).detail("field", "expires_in"));
     }
     let expires = app.control.now().after(length);
     let wrong = |why: prism_pki::IdentityError| {
-        Refusal::invalid(why.to_string()).detail("field", "request")
+        ApiError::invalid(why.to_string()).detail("field", "request")
     };
     let request = request_in(body.request.as_bytes()).map_err(wrong)?;
     let key = requested(&request).map_err(wrong)?;
@@ -108,12 +108,12 @@ pub(crate) async fn issue(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         name: body.name.clone(),
         role: auth::state_role(body.role),
         scope: Box::new(scope),
-        by: ask.caller.as_ref().map(|caller| caller.token),
+        by: api_request.caller.as_ref().map(|caller| caller.token),
         hash: key.0,
         expires: Some(expires),
         plain: body.allow_plain == Some(true),
     };
-    let id = match app.propose(&ask, command).await? {
+    let id = match app.propose(&api_request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
     };
@@ -152,24 +152,24 @@ fn record(certificate: Vec<u8>) -> Answered<Box<RootRecord>> {
     let pins = pins_in(std::slice::from_ref(&certificate));
     let pin = pins.ok().and_then(|pins| pins.into_iter().next());
     let pin =
-        pin.ok_or_else(|| Refusal::new(Reason::Internal, "the root certificate is invalid"))?;
+        pin.ok_or_else(|| ApiError::new(Reason::Internal, "the root certificate is invalid"))?;
     Ok(Box::new(RootRecord {
         certificate,
         pin: pin.0,
     }))
 }
 
-pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body = match ask.body.is_empty() {
+pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+    let body = match api_request.body.is_empty() {
         true => CaRotate {
             finish: None,
             again: None,
         },
-        false => ask.json()?,
+        false => api_request.json()?,
     };
     let (finish, again) = (body.finish == Some(true), body.again == Some(true));
     if finish && again {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "`finish` and `again` cannot be used together",
         ));
     }
@@ -178,12 +178,12 @@ pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
             authority.may_finish()?;
         }
         let end = Command::EndRotation { force: true };
-        app.propose(&ask, end).await?;
+        app.propose(&api_request, end).await?;
         return ca::get(app).await;
     }
     let under_way = app.control.read(|s| s.rotating().is_some()).await;
     if under_way && !again {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Conflict,
             "a root certificate rotation is already in progress; nothing was changed: check its progress with prismctl ca status",
         ));
@@ -195,6 +195,6 @@ pub(crate) async fn rotate(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         new: record(new)?,
         again,
     };
-    app.propose(&ask, begin).await?;
+    app.propose(&api_request, begin).await?;
     ca::get(app).await
 }

@@ -12,10 +12,10 @@ use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason, Rejection};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::files::absolute;
-use crate::refuse::{Answered, Refusal};
 use crate::sandboxes::{Place, place};
 use crate::stream::{self, Sink};
 use crate::{answer, pipeline};
@@ -44,10 +44,10 @@ impl Channel {
         }
     }
 
-    async fn named(app: &App, ask: &Ask, id: &str) -> Answered<Self> {
-        let place = place(app, ask, true).await?;
+    async fn named(app: &App, request: &ApiRequest, id: &str) -> Answered<Self> {
+        let place = place(app, request, true).await?;
         let number = u64::from_str_radix(id, 16)
-            .map_err(|_| Refusal::not_found("there is no such channel"))?;
+            .map_err(|_| ApiError::not_found("there is no such channel"))?;
         Ok(Self { place, number })
     }
 
@@ -115,19 +115,19 @@ fn view(number: Option<u64>) -> Answered<Response<Body>> {
     })
 }
 
-pub(crate) async fn open(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let ChannelOpen {
         connect,
         listen,
         accept,
         pack,
         unpack,
-    } = ask.json()?;
+    } = request.json()?;
     let to = match (connect, listen, accept, pack, unpack) {
         (Some(port @ 1..), None, None, None, None) => Endpoint::Connect(port),
         (None, Some(port @ 1..), None, None, None) => Endpoint::Listen(port),
         (None, None, Some(id), None, None) => {
-            let listener = Channel::named(app, ask, &id).await?;
+            let listener = Channel::named(app, request, &id).await?;
             return view(
                 match listener.call(ChannelCall::Accept(listener.number)).await? {
                     ChannelAnswer::Opened(number) => Some(number),
@@ -143,20 +143,24 @@ pub(crate) async fn open(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
             Endpoint::Unpack(absolute(&path))
         }
         _ => {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "expected exactly one of connect, listen, accept, pack and unpack; ports are 1 to 65535",
             ));
         }
     };
-    let place = place(app, ask, false).await?;
+    let place = place(app, request, false).await?;
     let channel = app
-        .on_node(ask, Subject::Sandbox(place.id), Channel::open(&place, to))
+        .on_node(
+            request,
+            Subject::Sandbox(place.id),
+            Channel::open(&place, to),
+        )
         .await?;
     view(Some(channel.number))
 }
 
-pub(crate) async fn read(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let channel = Channel::named(app, ask, ask.param("channel")?).await?;
+pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let channel = Channel::named(app, request, request.param("channel")?).await?;
     channel.call(ChannelCall::Read(channel.number, 0)).await?;
     let mut answer = channel.answer(app, false);
     answer.headers_mut().insert(
@@ -166,21 +170,21 @@ pub(crate) async fn read(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     Ok(answer)
 }
 
-pub(crate) async fn write(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let channel = Channel::named(app, ask, ask.param("channel")?).await?;
+pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let channel = Channel::named(app, request, request.param("channel")?).await?;
     let bytes = channel
-        .write(ask.body.clone(), ask.query.flag("eof"))
+        .write(request.body.clone(), request.query.flag("eof"))
         .await? as u64;
     answer::json(&ChannelTaken { bytes })
 }
 
-pub(crate) async fn close(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    Channel::named(app, ask, ask.param("channel")?)
+pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    Channel::named(app, request, request.param("channel")?)
         .await?
         .close()
         .await
         .map_err(|why| {
-            let mut refusal = Refusal::from(why);
+            let mut refusal = ApiError::from(why);
             // What was unpacked before it failed stays.
             if refusal.rejection.reason != Reason::NotFound {
                 refusal.rejection.outcome = prism_types::Outcome::Unknown;

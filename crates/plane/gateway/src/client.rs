@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prism_control::Control;
 use prism_pki::Shown;
-use prism_state::{State, TokenRecord, Whom};
+use prism_state::{DenyTarget, State, TokenRecord};
 use prism_types::{NodeId, TokenId};
 
 /// Most certificates of a chain, and most that signed for it.
@@ -53,8 +53,11 @@ impl Client {
     }
 
     fn is_denied(&self, state: &State) -> bool {
-        let nodes = self.nodes.iter().map(|id| Whom::Node(*id));
-        let all = self.certificates.iter().map(|c| Whom::Certificate(*c));
+        let nodes = self.nodes.iter().map(|id| DenyTarget::Node(*id));
+        let all = self
+            .certificates
+            .iter()
+            .map(|c| DenyTarget::Certificate(*c));
         nodes.chain(all).any(|whom| state.is_denied(&whom))
     }
 

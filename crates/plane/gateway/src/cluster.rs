@@ -9,9 +9,9 @@ use prism_control::Control;
 use prism_state::{Counts, State};
 use prism_types::{NodeState, Resources};
 
+use crate::api_error::Answered;
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::Answered;
 use crate::{answer, jobs, list, nodes};
 
 /// Capacity and what is given away, over the nodes that are not offline.
@@ -65,12 +65,12 @@ fn missing(control: &Control, state: &State) -> Vec<MissingNode> {
 }
 
 /// Work is counted as far as it is there for whoever asks.
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let store = app.control.store().status();
     let now = app.control.now();
     // Who sees one namespace wants to know what holds there.
-    let own = ask
-        .sight()
+    let own = request
+        .visibility()
         .only
         .filter(|all| all.len() == 1)
         .and_then(|mut all| all.pop_first());
@@ -78,10 +78,10 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         .control
         .read(|s| {
             let (capacity, allocated) = totals(s);
-            let jobs = || s.jobs().filter(|j| ask.sees(&j.spec().namespace));
+            let jobs = || s.jobs().filter(|j| request.sees(&j.spec().namespace));
             let active = || jobs().filter(|j| !j.record().state.is_final());
             let sandboxes = s.sandboxes().filter(|b| !b.state.is_final());
-            let sandboxes = sandboxes.filter(|b| ask.sees(&b.spec.namespace));
+            let sandboxes = sandboxes.filter(|b| request.sees(&b.spec.namespace));
             let tasks = active()
                 .map(|j| j.counts())
                 .fold(jobs::no_tasks(), |sum, counts: Counts| {
@@ -104,10 +104,10 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
                     app,
                     s.limits(own.as_ref(), now),
                 )),
-                cautions: ask
+                cautions: request
                     .is_admin_everywhere()
                     .then(|| crate::cautions::of(s, app.config.tls, now)),
-                allow_plain: Some(ask.may_run_plain(s)),
+                allow_plain: Some(request.may_run_plain(s)),
                 revision: store.revision.0,
                 started: app.started,
                 now,
@@ -117,7 +117,7 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     answer::json(&info)
 }
 
-pub(crate) async fn members(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let member = MemberView {
         name: app.config.server.clone(),
         address: app.address.clone(),
@@ -125,7 +125,9 @@ pub(crate) async fn members(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body
         version: app.config.version.clone(),
         started: app.started,
     };
-    answer::json(&list::slice(ask, vec![member], "m", |m| m.name.clone())?)
+    answer::json(&list::slice(request, vec![member], "m", |m| {
+        m.name.clone()
+    })?)
 }
 
 pub(crate) async fn resources(app: &Arc<App>) -> Answered<Response<Body>> {

@@ -12,9 +12,9 @@ use prism_types::{Name, Noun, Reason};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::{App, dispatch, to_the_end};
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::sandboxes::{self, Place};
 use crate::{answer, files};
 
@@ -30,16 +30,16 @@ enum Resource {
 }
 
 impl Resource {
-    async fn of(app: &App, ask: &Ask) -> Answered<Self> {
-        let noun = ask.route.noun;
+    async fn of(app: &App, request: &ApiRequest) -> Answered<Self> {
+        let noun = request.route.noun;
         Ok(match noun {
             Noun::Sandboxes => {
-                let path = files::path_of(ask)?;
-                files::mode_of(ask)?;
-                Self::File(sandboxes::place(app, ask, false).await?, path)
+                let path = files::path_of(request)?;
+                files::mode_of(request)?;
+                Self::File(sandboxes::place(app, request, false).await?, path)
             }
             Noun::Nodes => {
-                let text = ask.param("id")?;
+                let text = request.param("id")?;
                 Self::Record(
                     noun,
                     None,
@@ -48,11 +48,11 @@ impl Resource {
                         .await?,
                 )
             }
-            Noun::Namespaces => Self::Record(noun, None, ask.param("name")?.to_owned()),
+            Noun::Namespaces => Self::Record(noun, None, request.param("name")?.to_owned()),
             _ => Self::Record(
                 noun,
-                Some(app.namespace(ask).await?),
-                ask.param("name")?.to_owned(),
+                Some(app.namespace(request).await?),
+                request.param("name")?.to_owned(),
             ),
         })
     }
@@ -136,15 +136,16 @@ fn settings(
     }
 }
 
-fn failed(why: &str) -> Refusal {
-    Refusal::new(Reason::Conflict, format!("{why}; nothing was changed")).with_status(412)
+fn failed(why: &str) -> ApiError {
+    ApiError::new(Reason::Conflict, format!("{why}; nothing was changed")).with_status(412)
 }
 
 /// Holds the conditions of a request against a tag; `Some` is a 304.
-pub(crate) fn check(ask: &Ask, tag: Option<&str>) -> Answered<Option<Response<Body>>> {
+pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> Answered<Option<Response<Body>>> {
     // A proxy that compresses makes a tag weak, or adds to it.
     let holds = |header| {
-        ask.header(header)
+        request
+            .header(header)
             .map(|said| tag.is_some_and(|tag| said == "*" || said.contains(tag.trim_matches('"'))))
     };
     if holds("if-match") == Some(false) {
@@ -153,12 +154,13 @@ pub(crate) fn check(ask: &Ask, tag: Option<&str>) -> Answered<Option<Response<Bo
         ));
     }
     match holds("if-none-match") {
-        Some(true) if ask.route.changes() => {
+        Some(true) if request.route.changes() => {
             Err(failed("If-None-Match failed: the resource already exists"))
         }
         // Other answers have more in them than their tag stands for.
         Some(true)
-            if matches!(ask.route.op, Op::FileGet | Op::JobFile) && !ask.query.flag("list") =>
+            if matches!(request.route.op, Op::FileGet | Op::JobFile)
+                && !request.query.flag("list") =>
         {
             let mut unchanged = answer::nothing();
             *unchanged.status_mut() = StatusCode::NOT_MODIFIED;
@@ -176,8 +178,10 @@ fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
 }
 
 /// Runs the handler of a request if its conditions hold.
-pub(crate) async fn serve(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let (route, has) = (ask.route, |name: &str| ask.headers.contains_key(name));
+pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let (route, has) = (request.route, |name: &str| {
+        request.headers.contains_key(name)
+    });
     let is_conditional = has("if-match") || has("if-none-match");
     if route.changes() && has("if-unmodified-since") && !has("if-match") {
         return Err(failed("If-Unmodified-Since is not supported: use If-Match"));
@@ -188,25 +192,27 @@ pub(crate) async fn serve(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         ));
     }
     let is_hidden = route.noun == Noun::Namespaces
-        && ask
+        && request
             .param("name")
-            .is_ok_and(|name| name.parse().is_ok_and(|name| !ask.sees(&name)));
+            .is_ok_and(|name| name.parse().is_ok_and(|name| !request.sees(&name)));
     if !route.has_etag() || is_hidden {
-        return dispatch(app, route, ask).await;
+        return dispatch(app, route, request).await;
     }
-    let (resource, app) = (Resource::of(app, &ask).await?, app.clone());
+    let (resource, app) = (Resource::of(app, &request).await?, app.clone());
     to_the_end(async move {
         let _turn = app.locks.turn(resource.key()).await;
         let mut tag = None;
-        if !route.changes() || is_conditional && !crate::idempotency::is_repeat(&app, &ask).await? {
+        if !route.changes()
+            || is_conditional && !crate::idempotency::is_repeat(&app, &request).await?
+        {
             tag = resource.tag(&app).await?;
-            if let Some(unchanged) = check(&ask, tag.as_deref())? {
+            if let Some(unchanged) = check(&request, tag.as_deref())? {
                 return Ok(unchanged);
             }
         }
         // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
-        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &ask).await?;
-        let answer = dispatch(&app, route, ask).await?;
+        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &request).await?;
+        let answer = dispatch(&app, route, request).await?;
         if is_new {
             tag = resource.tag(&app).await.unwrap_or_default();
         }

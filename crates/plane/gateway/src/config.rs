@@ -27,8 +27,8 @@ pub struct DiskGauge(Arc<dyn Fn() -> DiskRoom + Send + Sync>);
 
 impl DiskGauge {
     /// Asks this.
-    pub fn new(ask: impl Fn() -> DiskRoom + Send + Sync + 'static) -> Self {
-        Self(Arc::new(ask))
+    pub fn new(request: impl Fn() -> DiskRoom + Send + Sync + 'static) -> Self {
+        Self(Arc::new(request))
     }
 
     pub(crate) fn read(&self) -> DiskRoom {
@@ -66,8 +66,8 @@ pub struct StoreGauge(Arc<dyn Fn() -> StoreHealth + Send + Sync>);
 
 impl StoreGauge {
     /// Asks this.
-    pub fn new(ask: impl Fn() -> StoreHealth + Send + Sync + 'static) -> Self {
-        Self(Arc::new(ask))
+    pub fn new(request: impl Fn() -> StoreHealth + Send + Sync + 'static) -> Self {
+        Self(Arc::new(request))
     }
 
     pub(crate) fn read(&self) -> StoreHealth {
@@ -104,8 +104,8 @@ pub struct Peers(Arc<dyn Fn() -> Vec<Peer> + Send + Sync>);
 
 impl Peers {
     /// Asks this at each request.
-    pub fn new(ask: impl Fn() -> Vec<Peer> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(ask))
+    pub fn new(request: impl Fn() -> Vec<Peer> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(request))
     }
 
     pub(crate) fn all(&self) -> Vec<Peer> {

@@ -9,9 +9,9 @@ use prism_spec::JobSpec;
 use prism_types::{JobId, Reason, Rejection};
 
 use crate::answer;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 
 /// How long a submission waits for the other servers' copies; they go on after that.
 const COPIES: std::time::Duration = std::time::Duration::from_secs(10);
@@ -32,12 +32,15 @@ async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
     }
 }
 
-pub(crate) async fn missing(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, offer) = (app.namespace(ask).await?, ask.json::<ContentsOffer>()?);
+pub(crate) async fn missing(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, offer) = (
+        app.namespace(request).await?,
+        request.json::<ContentsOffer>()?,
+    );
     let DataAnswer::Missing(missing) =
         call(app, DataCall::Missing(namespace, offer.sha256)).await?
     else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Internal,
             "the node sent an unexpected response",
         ));
@@ -51,22 +54,22 @@ pub(crate) async fn missing(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     })
 }
 
-pub(crate) async fn write(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let namespace = app.namespace(ask).await?;
-    let line = ask
+pub(crate) async fn write(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let namespace = app.namespace(request).await?;
+    let line = request
         .body
         .split_inclusive(|byte| *byte == b'\n')
         .next()
         .filter(|line| line.len() < 64 << 10)
         .unwrap_or_default();
     let batch = serde_json::from_slice(line).map_err(|e| {
-        Refusal::invalid(format!(
+        ApiError::invalid(format!(
             "the first line must be JSON that lists at most 256 pieces: {e}"
         ))
     })?;
     call(
         app,
-        DataCall::Write(namespace, batch, Opaque(ask.body.slice(line.len()..))),
+        DataCall::Write(namespace, batch, Opaque(request.body.slice(line.len()..))),
     )
     .await?;
     Ok(answer::nothing())

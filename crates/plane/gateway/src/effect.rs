@@ -10,7 +10,7 @@ use axum::http::{Request, Response};
 use prism_api::ErrorBody;
 use prism_types::{Outcome, Reason, Rejection};
 
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
 
 /// Largest refusal of a leader that is read, bytes.
 const REFUSAL_MAX: usize = 1 << 20;
@@ -63,7 +63,7 @@ impl Effect {
     }
 
     /// The refusal of a later step as that of the request. Its status stays, by which clients know whether to repeat it.
-    pub(crate) fn amend(&self, mut refusal: Refusal) -> Refusal {
+    pub(crate) fn amend(&self, mut refusal: ApiError) -> ApiError {
         if self.is_possible() {
             doubt(
                 &mut refusal.rejection.outcome,
@@ -84,7 +84,7 @@ impl Effect {
             .unwrap_or_default();
         let mut error: ErrorBody = serde_json::from_slice(&body).map_err(|why| {
             let why = format!("cannot parse the leader's error response: {why}");
-            Refusal::new(Reason::NotLeader, why).retryable()
+            ApiError::new(Reason::NotLeader, why).retryable()
         })?;
         doubt(&mut error.outcome, &mut error.message);
         head.headers.remove(CONTENT_LENGTH);

@@ -9,17 +9,17 @@ use base64::Engine as _;
 use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
 use prism_api::{ErrorBody, ExecBody, ExecEvent, ExecView, SignalBody, Stream, TtySize};
-use prism_protocol::{ExecRequest, LogOf, NodeError, NodeService};
+use prism_protocol::{ExecRequest, LogOf, NodeError, NodeRpc};
 use prism_state::{Command, Subject};
 use prism_types::{Outcome, Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
 
 use crate::accept::{JSON, LINES};
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
+use crate::log_source::LogSource;
 use crate::sandboxes::{Place, place};
 use crate::stream::{self, Gone, Sink};
-use crate::tap::Tap;
 use crate::{answer, list, output};
 
 /// Bytes of output in one event: escaped they stay below 64 KiB, the longest line of Go's scanner.
@@ -33,8 +33,8 @@ const REST: Duration = Duration::from_millis(50);
 /// Most arguments.
 const ARGS_MAX: usize = 65_536;
 
-fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
-    let field = |name: &str, why: String| Refusal::invalid(why).detail("field", name.to_owned());
+fn request(api_request: &ApiRequest, body: ExecBody) -> Answered<ExecRequest> {
+    let field = |name: &str, why: String| ApiError::invalid(why).detail("field", name.to_owned());
     if body.argv.first().is_none_or(String::is_empty) || body.argv.len() > ARGS_MAX {
         let why = format!("argv must contain a program and at most {ARGS_MAX} arguments");
         return Err(field("argv", why));
@@ -63,7 +63,7 @@ fn request(ask: &Ask, body: ExecBody) -> Answered<ExecRequest> {
                 format!("{shown:?} is not an exec id: expected 1 to 26 of a-z, 0-9 and -"),
             ));
         }
-        None => fresh_id(ask)?,
+        None => fresh_id(api_request)?,
     };
     let timeout = body.timeout.as_deref().map(parse_duration).transpose();
     let timeout = timeout.map_err(|why| field("timeout", why))?;
@@ -104,12 +104,12 @@ fn id_of_key(key: &str, request: [u8; 32]) -> String {
 }
 
 /// An id for an exec that came without: the same for the same idempotency key, so that a repeat finds the first.
-fn fresh_id(ask: &Ask) -> Answered<String> {
+fn fresh_id(api_request: &ApiRequest) -> Answered<String> {
     let mut bytes = [0u8; 13];
-    match &ask.key {
+    match &api_request.key {
         Some(key) => return Ok(id_of_key(&key.key, key.request_digest)),
         None => getrandom::fill(&mut bytes).map_err(|e| {
-            Refusal::new(
+            ApiError::new(
                 Reason::Internal,
                 format!("cannot get random bytes from the operating system: {e}"),
             )
@@ -119,8 +119,8 @@ fn fresh_id(ask: &Ask) -> Answered<String> {
 }
 
 /// The sandbox that has ended since it ran this very command.
-async fn where_it_ran(app: &App, ask: &Ask, request: &ExecRequest) -> Option<Place> {
-    let place = place(app, ask, true).await.ok()?;
+async fn where_it_ran(app: &App, api_request: &ApiRequest, request: &ExecRequest) -> Option<Place> {
+    let place = place(app, api_request, true).await.ok()?;
     place
         .node
         .exec_info(place.id, request.id.clone(), None)
@@ -134,18 +134,19 @@ async fn where_it_ran(app: &App, ask: &Ask, request: &ExecRequest) -> Option<Pla
 /// Starts it unless that was done; `key` is stored.
 async fn begin(
     app: &App,
-    ask: &Ask,
+    api_request: &ApiRequest,
     key: Option<&prism_state::IdempotencyKey>,
     request: ExecRequest,
 ) -> Answered<(Place, prism_protocol::ExecInfo)> {
-    let is_repeat = crate::idempotency::is_repeat(app, ask).await?;
-    let (place, is_repeat) = match place(app, ask, is_repeat).await {
-        Err(why) if !why.rejection.retryable => {
-            (where_it_ran(app, ask, &request).await.ok_or(why)?, true)
-        }
+    let is_repeat = crate::idempotency::is_repeat(app, api_request).await?;
+    let (place, is_repeat) = match place(app, api_request, is_repeat).await {
+        Err(why) if !why.rejection.retryable => (
+            where_it_ran(app, api_request, &request).await.ok_or(why)?,
+            true,
+        ),
         place => (place?, is_repeat),
     };
-    let info = match key.zip(ask.digest_of_bytes) {
+    let info = match key.zip(api_request.digest_of_bytes) {
         _ if is_repeat => place.node.exec_info(place.id, request.id, None).await?,
         Some((key, of_bytes)) => match place
             .node
@@ -156,7 +157,7 @@ async fn begin(
             Err(_) => {
                 let info = app
                     .on_node(
-                        ask,
+                        api_request,
                         Subject::Sandbox(place.id),
                         place.node.exec(place.id, request),
                     )
@@ -166,14 +167,14 @@ async fn begin(
                     outcome: Outcome::Applied,
                 };
                 app.control
-                    .propose_for(keep_key, ask.key.clone(), None)
+                    .propose_for(keep_key, api_request.key.clone(), None)
                     .await?;
                 info
             }
         },
         None => {
             app.on_node(
-                ask,
+                api_request,
                 Subject::Sandbox(place.id),
                 place.node.exec(place.id, request),
             )
@@ -186,7 +187,7 @@ async fn begin(
 /// The exec that is remembered under a key, whichever sandbox has the name now.
 async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_protocol::ExecInfo)> {
     let (sandbox, exec) = serde_json::from_slice(remembered)
-        .map_err(|why| Refusal::new(Reason::Internal, why.to_string()))?;
+        .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
     let place = crate::sandboxes::place_of(app, sandbox, true).await?;
     let info = place.node.exec_info(sandbox, exec, None).await?;
     Ok((place, info))
@@ -199,17 +200,17 @@ fn renamed(mut why: NodeError, sandbox: SandboxId) -> NodeError {
 }
 
 /// `POST /sandboxes/{id}/exec`
-pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: ExecBody = ask.json()?;
+pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+    let body: ExecBody = api_request.json()?;
     // An id of the client's has it run once by itself, and without a commit.
-    let key = ask.key.as_ref().filter(|_| body.id.is_none());
-    let request = request(&ask, body)?;
+    let key = api_request.key.as_ref().filter(|_| body.id.is_none());
+    let request = request(&api_request, body)?;
     let mut begun = None;
     let first = async {
-        let (place, info) = begun.insert(begin(app, &ask, key, request).await?);
+        let (place, info) = begun.insert(begin(app, &api_request, key, request).await?);
         Ok(answer::line(&(place.id, &info.id)))
     };
-    let first = app.replays.once(ask.key.as_ref(), first).await?;
+    let first = app.replays.once(api_request.key.as_ref(), first).await?;
     let (place, mut info) = match begun {
         Some(begun) => begun,
         None => begun_before(app, &first).await.map_err(|mut why| {
@@ -221,39 +222,39 @@ pub(crate) async fn start(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
             why
         })?,
     };
-    let streams = ask
+    let streams = api_request
         .query
         .given("stream")
-        .unwrap_or_else(|| ask.prefers(&[JSON, LINES]) == LINES);
+        .unwrap_or_else(|| api_request.prefers(&[JSON, LINES]) == LINES);
     if !streams {
         if let Some(report) = &mut info.report {
             say_why_cut(app, place.id, report).await;
         }
         return answer::json(&output::exec(info));
     }
-    Ok(streamed(app, place, info.id, ask))
+    Ok(streamed(app, place, info.id, api_request))
 }
 
 /// `GET /sandboxes/{id}/execs/{exec}/events`
-pub(crate) async fn events(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let place = place(app, &ask, true).await?;
+pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+    let place = place(app, &api_request, true).await?;
     let info = place
         .node
-        .exec_info(place.id, ask.param("exec")?.to_owned(), None)
+        .exec_info(place.id, api_request.param("exec")?.to_owned(), None)
         .await?;
-    Ok(streamed(app, place, info.id, ask))
+    Ok(streamed(app, place, info.id, api_request))
 }
 
-fn streamed(app: &Arc<App>, place: Place, exec: String, ask: Ask) -> Response<Body> {
+fn streamed(app: &Arc<App>, place: Place, exec: String, api_request: ApiRequest) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
         node: place.node,
         sandbox: place.id,
         exec,
-        bulk: ask
+        bulk: api_request
             .header("accept")
             .is_some_and(|types| types.contains(prism_api::BULK_LINES)),
-        request_id: ask.request_id,
+        request_id: api_request.request_id,
     };
     let stop = app.stop.clone();
     stream::answer(app, "application/x-ndjson", move |sink| async move {
@@ -267,7 +268,7 @@ fn streamed(app: &Arc<App>, place: Place, exec: String, ask: Ask) -> Response<Bo
 
 struct Streamer {
     app: Arc<App>,
-    node: Arc<dyn NodeService>,
+    node: Arc<dyn NodeRpc>,
     sandbox: SandboxId,
     exec: String,
     /// See [`prism_api::BULK_LINES`].
@@ -339,7 +340,7 @@ impl Streamer {
 
     /// One stream to its end, or to the end of the exec.
     async fn copy(&self, stream: Stream, sink: &Sink) -> Result<(), Cut> {
-        let tap = Tap {
+        let log_source = LogSource {
             node: self.node.clone(),
             of: LogOf::Exec(self.sandbox, self.exec.clone()),
             stream: output::link_stream(stream),
@@ -353,12 +354,12 @@ impl Streamer {
             } else {
                 CHUNK.min(sink.piece())
             };
-            let chunk = tap.read(next, most, Some(patience)).await?;
+            let chunk = log_source.read(next, most, Some(patience)).await?;
             let dropped = chunk.offset > next;
             let (mut data, mut begin) = (chunk.data.clone(), chunk.offset);
             if !held.is_empty() && dropped {
                 let line = line(stream, next - held.len() as u64, &held, false);
-                tap.send(sink, line, next).await?;
+                log_source.send(sink, line, next).await?;
             } else if !held.is_empty() {
                 begin = next - held.len() as u64;
                 data = [&held[..], &data[..]].concat().into();
@@ -378,7 +379,7 @@ impl Streamer {
             };
             if dropped || !data.is_empty() {
                 let line = line(stream, begin, &data, self.bulk && data.len() >= CHUNK);
-                tap.send(sink, line, next).await?;
+                log_source.send(sink, line, next).await?;
             }
             if chunk.end {
                 return Ok(());
@@ -439,10 +440,10 @@ pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> 
         .into()
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let limit = list::limit(ask)?;
-    let after: Option<String> = list::cursor(ask, "e")?;
-    let place = place(app, ask, true).await?;
+pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+    let limit = list::limit(api_request)?;
+    let after: Option<String> = list::cursor(api_request, "e")?;
+    let place = place(app, api_request, true).await?;
     let all = place.node.execs(place.id).await?;
     let total = all.len();
     // The node forgets the oldest, so a place in its list would move.
@@ -471,14 +472,18 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     answer::json(&prism_api::Page { items, next })
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    answer::json(&look(app, ask, ask.query.duration("wait")).await?)
+pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+    answer::json(&look(app, api_request, api_request.query.duration("wait")).await?)
 }
 
 /// The exec of a request, after its end or so long.
-pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answered<ExecView> {
-    let place = place(app, ask, true).await?;
-    let exec = ask.param("exec")?.to_owned();
+pub(crate) async fn look(
+    app: &App,
+    api_request: &ApiRequest,
+    wait: Option<Duration>,
+) -> Answered<ExecView> {
+    let place = place(app, api_request, true).await?;
+    let exec = api_request.param("exec")?.to_owned();
     let mut info = place.node.exec_info(place.id, exec.clone(), None).await?;
     if wait.is_some() && info.report.is_none() {
         let later = app
@@ -488,7 +493,7 @@ pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answer
         info = match later {
             Some(Err(why)) if why.reason == Reason::Lost && !app.stop.is_cancelled() => {
                 let why = "the connection to the node was lost while waiting; try again";
-                return Err(Refusal::new(Reason::Lost, why).retryable());
+                return Err(ApiError::new(Reason::Lost, why).retryable());
             }
             later => later.and_then(Result::ok).unwrap_or(info),
         };
@@ -499,20 +504,20 @@ pub(crate) async fn look(app: &App, ask: &Ask, wait: Option<Duration>) -> Answer
     Ok(output::exec(info))
 }
 
-pub(crate) async fn input(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let place = place(app, &ask, false).await?;
-    let exec = ask.param("exec")?.to_owned();
-    let eof = ask.query.flag("eof");
+pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+    let place = place(app, &api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
+    let eof = api_request.query.flag("eof");
     place
         .node
-        .exec_input(place.id, exec, ask.body.clone(), eof)
+        .exec_input(place.id, exec, api_request.body.clone(), eof)
         .await
         .map_err(|why| renamed(why, place.id))?;
     Ok(answer::nothing())
 }
 
-fn signal_number(ask: &Ask) -> Answered<i32> {
-    let body: SignalBody = ask.json()?;
+fn signal_number(api_request: &ApiRequest) -> Answered<i32> {
+    let body: SignalBody = api_request.json()?;
     const NAMES: &[(&str, i32)] = &[
         ("HUP", 1),
         ("INT", 2),
@@ -537,7 +542,7 @@ fn signal_number(ask: &Ask) -> Answered<i32> {
     by_name.or_else(by_number).ok_or_else(|| {
         let shown: String = body.signal.chars().take(20).collect();
         let names: Vec<&str> = NAMES.iter().map(|(n, _)| *n).collect();
-        Refusal::invalid(format!(
+        ApiError::invalid(format!(
             "{shown:?} is not a signal: expected 1 to 64 or {}",
             names.join(", ")
         ))
@@ -545,10 +550,10 @@ fn signal_number(ask: &Ask) -> Answered<i32> {
     })
 }
 
-pub(crate) async fn signal(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let number = signal_number(ask)?;
-    let place = place(app, ask, false).await?;
-    let exec = ask.param("exec")?.to_owned();
+pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+    let number = signal_number(api_request)?;
+    let place = place(app, api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
     let work = async {
         place
             .node
@@ -556,17 +561,24 @@ pub(crate) async fn signal(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
             .await
             .map_err(|why| renamed(why, place.id))
     };
-    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    app.on_node(api_request, Subject::Sandbox(place.id), work)
+        .await?;
     Ok(answer::nothing())
 }
 
-pub(crate) async fn signal_all(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let number = signal_number(ask)?;
-    let place = place(app, ask, false).await?;
+pub(crate) async fn signal_all(
+    app: &Arc<App>,
+    api_request: &ApiRequest,
+) -> Answered<Response<Body>> {
+    let number = signal_number(api_request)?;
+    let place = place(app, api_request, false).await?;
     let running = place.node.execs(place.id).await?;
     for exec in running.into_iter().filter(|e| e.report.is_none()) {
         let work = place.node.exec_signal(place.id, exec.id, number);
-        match app.on_node(ask, Subject::Sandbox(place.id), work).await {
+        match app
+            .on_node(api_request, Subject::Sandbox(place.id), work)
+            .await
+        {
             Ok(()) => {}
             // It ended in between.
             Err(e) if matches!(e.rejection.reason, Reason::WrongState | Reason::NotFound) => {}
@@ -576,15 +588,15 @@ pub(crate) async fn signal_all(app: &Arc<App>, ask: &Ask) -> Answered<Response<B
     Ok(answer::nothing())
 }
 
-pub(crate) async fn resize(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let size: TtySize = ask.json()?;
+pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+    let size: TtySize = api_request.json()?;
     if size.rows == 0 || size.columns == 0 {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "a terminal must have at least one row and one column",
         ));
     }
-    let place = place(app, ask, false).await?;
-    let exec = ask.param("exec")?.to_owned();
+    let place = place(app, api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
     let (rows, columns) = (size.rows, size.columns);
     place
         .node

@@ -7,17 +7,17 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CandidateView, ExplainView};
 use prism_scheduler::{Explanation, Verdict};
-use prism_state::{Job, RemovedRecord, Sight, State};
+use prism_state::{Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
     TaskState, exit_text, telling_with,
 };
 use serde_json::{Value, json};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::desk::now;
-use crate::refuse::{Answered, Refusal};
+use crate::leader_router::now;
 use crate::{answer, history, jobs, tasks};
 
 const HOUR: Millis = Millis(3_600_000);
@@ -34,9 +34,9 @@ enum Subject {
 
 type Named = (Subject, String, Option<Reason>);
 
-fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection> {
+fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<Named, Rejection> {
     let task = text.rsplit_once('.').and_then(|(job, task)| {
-        let job = state.job_called(job, sight).ok()??;
+        let job = state.job_called(job, visibility).ok()??;
         Some((job, jobs::task_of(job.spec(), task)?))
     });
     if let Some((job, index)) = task
@@ -45,7 +45,7 @@ fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection>
         let status = view.state.to_string();
         return Ok((Subject::Task(job.id(), index), status, view.reason));
     }
-    if let Some(job) = state.job_called(text, sight)? {
+    if let Some(job) = state.job_called(text, visibility)? {
         let record = job.record();
         return Ok((
             Subject::Job(job.id()),
@@ -53,8 +53,8 @@ fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection>
             record.cancel,
         ));
     }
-    let sandbox = state.find_sandbox(text, sight).ok();
-    if let Some(sandbox) = sandbox.or_else(|| state.last_sandbox(text, sight)) {
+    let sandbox = state.find_sandbox(text, visibility).ok();
+    if let Some(sandbox) = sandbox.or_else(|| state.last_sandbox(text, visibility)) {
         let id = sandbox.id.to_string();
         return Ok((
             Subject::Sandbox(id),
@@ -66,9 +66,9 @@ fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection>
         Ok(node) => Ok((Subject::Node, node.record().state.to_string(), None)),
         Err(_) => {
             let head = text.split('.').next().unwrap_or(text);
-            state.job_called(head, sight)?;
+            state.job_called(head, visibility)?;
             let mut nouns = ["job", "sandbox", "snapshot"].into_iter();
-            let removed = nouns.find_map(|noun| state.find_removed(noun, head, sight));
+            let removed = nouns.find_map(|noun| state.find_removed(noun, head, visibility));
             let why = format!("there is no job, task (JOB.INDEX), sandbox or node {text:?}");
             Err(removed.map_or(
                 Rejection::new(Reason::NotFound, why),
@@ -78,10 +78,10 @@ fn resolve(state: &State, text: &str, sight: &Sight) -> Result<Named, Rejection>
     }
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
-    let sight = ask.sight();
-    let (subject, status, reason) = app.control.read(|s| resolve(s, text, &sight)).await?;
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
+    let visibility = request.visibility();
+    let (subject, status, reason) = app.control.read(|s| resolve(s, text, &visibility)).await?;
     let blank = |kind: &str| ExplainView {
         subject: text.to_owned(),
         kind: kind.to_owned(),
@@ -190,7 +190,7 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
 }
 
 async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answered<ExplainView> {
-    let gone = || Refusal::not_found(format!("task {index} of job {job} no longer exists"));
+    let gone = || ApiError::not_found(format!("task {index} of job {job} no longer exists"));
     let row = tasks::rows(app, job, index, 1)
         .await
         .pop()

@@ -8,13 +8,13 @@ use axum::http::{HeaderValue, Request, Response};
 use prism_api::Route;
 use prism_types::Id;
 
+use crate::api_error::Answered;
 use crate::app::App;
 use crate::client::Client;
-use crate::desk::{Desk, Place};
 use crate::effect::Effect;
 use crate::forward::{self, Again, Lost};
+use crate::leader_router::{LeaderRouter, Place};
 use crate::pipeline::{X_CLIENT, X_FROM, X_REQUEST_ID};
-use crate::refuse::Answered;
 
 /// How long it is tried to hand a request on, and the pause between two attempts.
 const HAND_ON: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ pub(crate) enum Handed {
 
 /// Hands a request on to the leader; if it was not sent, and can be sent again, to whoever leads next.
 pub(crate) async fn hand_on(
-    desk: &Desk,
+    router: &LeaderRouter,
     route: &Route,
     leader: String,
     mut request: Request<Body>,
@@ -58,7 +58,7 @@ pub(crate) async fn hand_on(
     let began = Instant::now();
     let (mut sent, mut end) = (began, began + HAND_ON);
     loop {
-        let lost = match send(desk, &leader, request, again).await {
+        let lost = match send(router, &leader, request, again).await {
             Ok(answer) => return effect.amend_answer(answer).await.map(Handed::Answered),
             Err(lost) => lost,
         };
@@ -81,11 +81,11 @@ pub(crate) async fn hand_on(
             lost => return Err(forward::refusal(lost)),
         };
         if Instant::now() > end {
-            return Err(desk.nobody());
+            return Err(router.nobody());
         }
         held.shorten_wait(std::mem::replace(&mut sent, Instant::now()).elapsed());
         tokio::time::sleep(HAND_ON_PAUSE).await;
-        match desk.place().await? {
+        match router.place().await? {
             Place::There(next) => leader = next,
             Place::Here(app) => return Ok(Handed::Back(app, held)),
         }
@@ -96,19 +96,19 @@ pub(crate) async fn hand_on(
 
 /// A wait is answered as things are when this server stops.
 async fn send(
-    desk: &Desk,
+    router: &LeaderRouter,
     leader: &str,
     request: Request<Body>,
     again: Option<Box<Again>>,
 ) -> Result<Response<Body>, Lost> {
-    let to = (leader, &desk.ground.seats);
+    let to = (leader, &router.deps.seats);
     let mut waiting = match again {
         Some(again) if again.waits() => again,
-        again => return desk.forwarder.send(to, request, again).await,
+        again => return router.forwarder.send(to, request, again).await,
     };
     // When it is sent again, its name may mean newer work.
     if let Some(lookup) = waiting.lookup() {
-        let found = desk
+        let found = router
             .forwarder
             .send(to, lookup, Some(waiting.clone()))
             .await?;
@@ -122,14 +122,14 @@ async fn send(
             Err(why) => return Err(Lost::Unsent(why.to_string(), Some(waiting))),
         }
     }
-    let sent = desk
+    let sent = router
         .forwarder
         .send(to, waiting.request(), Some(waiting.clone()));
-    if let Some(answer) = desk.stop.run_until_cancelled(sent).await {
+    if let Some(answer) = router.stop.run_until_cancelled(sent).await {
         return answer;
     }
     waiting.shorten_wait(Duration::MAX);
-    desk.forwarder.send(to, waiting.request(), None).await
+    router.forwarder.send(to, waiting.request(), None).await
 }
 
 #[derive(serde::Deserialize)]

@@ -10,10 +10,10 @@ use prism_spec::TASK_DIR;
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::channels::Channel;
-use crate::refuse::{Answered, Refusal};
 use crate::sandboxes::place;
 use crate::{answer, output, stream};
 
@@ -21,10 +21,11 @@ use crate::{answer, output, stream};
 const PATH_MAX: usize = 4096;
 
 /// The `path` of the request, beneath the working directory if it is relative. The node opens it beneath the sandbox's root in any case; `..` is refused early and clearly.
-pub(crate) fn path_of(ask: &Ask) -> Answered<String> {
-    let bad =
-        |why: &str| Refusal::invalid(format!("query parameter path {why}")).detail("field", "path");
-    let path = ask
+pub(crate) fn path_of(request: &ApiRequest) -> Answered<String> {
+    let bad = |why: &str| {
+        ApiError::invalid(format!("query parameter path {why}")).detail("field", "path")
+    };
+    let path = request
         .query
         .text("path")
         .ok_or_else(|| bad("is missing; specify a path in the sandbox"))?;
@@ -49,28 +50,28 @@ pub(crate) fn absolute(path: &str) -> String {
     }
 }
 
-pub(crate) async fn pack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let to = Endpoint::Pack(vec![path_of(ask)?]);
-    Ok(Channel::open(&place(app, ask, false).await?, to)
+pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let to = Endpoint::Pack(vec![path_of(request)?]);
+    Ok(Channel::open(&place(app, request, false).await?, to)
         .await?
         .answer(app, true))
 }
 
-pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let path = path_of(ask)?;
-    let place = place(app, ask, false).await?;
-    let is_empty = ask
+pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let path = path_of(request)?;
+    let place = place(app, request, false).await?;
+    let is_empty = request
         .body
         .get(..1024)
         .is_some_and(|end| end.iter().all(|byte| *byte == 0));
-    if !is_empty && ask.body.get(257..262) != Some(b"ustar") {
-        return Err(Refusal::invalid(
+    if !is_empty && request.body.get(257..262) != Some(b"ustar") {
+        return Err(ApiError::invalid(
             "the body must be a tar archive, either uncompressed or sent with Content-Encoding: gzip",
         ));
     }
     let work = async {
         let channel = Channel::open(&place, Endpoint::Unpack(format!("{path}/"))).await?;
-        let mut rest = ask.body.clone();
+        let mut rest = request.body.clone();
         // Closing it says why it takes no more.
         while !rest.is_empty()
             && let Ok(taken) = channel.write(rest.clone(), false).await
@@ -80,22 +81,23 @@ pub(crate) async fn unpack(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         // What went well of it stays, also when this fails.
         Ok(channel.close().await)
     };
-    app.on_node(ask, Subject::Sandbox(place.id), work).await??;
+    app.on_node(request, Subject::Sandbox(place.id), work)
+        .await??;
     answer::json(&Written {
         path,
-        bytes: ask.body.len() as u64,
+        bytes: request.body.len() as u64,
     })
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let path = path_of(ask)?;
-    let place = place(app, ask, false).await?;
-    let listed = if ask.query.flag("stat") {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let path = path_of(request)?;
+    let place = place(app, request, false).await?;
+    let listed = if request.query.flag("stat") {
         vec![place.node.file_stat(place.id, path.clone()).await?]
-    } else if ask.query.flag("list") || ask.route.op == prism_api::Op::FileEntries {
+    } else if request.query.flag("list") || request.route.op == prism_api::Op::FileEntries {
         place.node.file_list(place.id, path.clone()).await?
     } else {
-        let offset = ask.query.number("offset").unwrap_or(0);
+        let offset = request.query.number("offset").unwrap_or(0);
         let first = place
             .node
             .file_read(place.id, path.clone(), offset, app.streams.piece())
@@ -131,44 +133,47 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     answer::json(&FileList { path, entries })
 }
 
-pub(crate) async fn put(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let path = path_of(&ask)?;
-    let mode = mode_of(&ask)?;
-    let place = place(app, &ask, false).await?;
-    let bytes = ask.body.len() as u64;
-    if ask.query.flag("mkdir") {
+pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let path = path_of(&request)?;
+    let mode = mode_of(&request)?;
+    let place = place(app, &request, false).await?;
+    let bytes = request.body.len() as u64;
+    if request.query.flag("mkdir") {
         if bytes > 0 {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "a request that creates a directory must have no body",
             ));
         }
         let work = place.node.file_mkdir(place.id, path.clone());
-        app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
+        app.on_node(&request, Subject::Sandbox(place.id), work)
+            .await?;
     } else {
         let work = place
             .node
-            .file_write(place.id, path.clone(), ask.body.clone(), mode);
-        app.on_node(&ask, Subject::Sandbox(place.id), work).await?;
+            .file_write(place.id, path.clone(), request.body.clone(), mode);
+        app.on_node(&request, Subject::Sandbox(place.id), work)
+            .await?;
     }
     answer::json(&Written { path, bytes })
 }
 
-pub(crate) async fn delete(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let path = path_of(ask)?;
-    let place = place(app, ask, false).await?;
+pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let path = path_of(request)?;
+    let place = place(app, request, false).await?;
     let work = place.node.file_remove(place.id, path);
-    app.on_node(ask, Subject::Sandbox(place.id), work).await?;
+    app.on_node(request, Subject::Sandbox(place.id), work)
+        .await?;
     Ok(answer::nothing())
 }
 
-pub(crate) fn mode_of(ask: &Ask) -> Answered<u32> {
-    let mode = match ask.query.text("mode") {
+pub(crate) fn mode_of(request: &ApiRequest) -> Answered<u32> {
+    let mode = match request.query.text("mode") {
         None => 0o644,
         Some(text) => u32::from_str_radix(text, 8)
             .ok()
             .filter(|mode| *mode <= 0o777)
             .ok_or_else(|| {
-                Refusal::invalid("query parameter mode must be octal permission bits from 0 to 777, like mode_octal in a listing")
+                ApiError::invalid("query parameter mode must be octal permission bits from 0 to 777, like mode_octal in a listing")
                     .detail("field", "mode")
             })?,
     };

@@ -17,8 +17,8 @@ use prism_control::Seats;
 use prism_types::{Id, Reason, Rejection};
 use silence::{REPLACED, given_up, watched};
 
-use crate::desk::Reach;
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
+use crate::leader_router::Reach;
 
 /// How long making a connection to the leader may take.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -67,7 +67,10 @@ impl Again {
             return Ok((request, None));
         }
         let (head, body) = request.into_parts();
-        let body = body.collect().await.map_err(|e| Refusal::broken_body(&e))?;
+        let body = body
+            .collect()
+            .await
+            .map_err(|e| ApiError::broken_body(&e))?;
         let has_key = head.headers.contains_key("idempotency-key");
         let is_harmless = !route.changes() || has_key && !KEYS_OF_ONE_LEADER.contains(&route.op);
         let again = Self {
@@ -274,9 +277,9 @@ fn readied(mut request: Request<Body>, leader: &str) -> Request<Body> {
 }
 
 /// The answer when the leader was lost.
-pub(crate) fn refusal(lost: Lost) -> Refusal {
+pub(crate) fn refusal(lost: Lost) -> ApiError {
     match lost {
-        Lost::Unsent(why, _) => Refusal::new(
+        Lost::Unsent(why, _) => ApiError::new(
             Reason::NotLeader,
             format!("the leader cannot be reached from this server ({why}); nothing was changed: retry the request"),
         )

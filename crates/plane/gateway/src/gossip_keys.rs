@@ -13,9 +13,9 @@ use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
 
 use crate::answer;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 
 /// How long a change waits for all servers to say that they have followed it.
 const FOLLOW: Duration = Duration::from_secs(8);
@@ -116,7 +116,7 @@ async fn there(app: &App) -> Answered<(Arc<dyn Gossip>, GossipRecord)> {
     let record = app.control.read(|s| s.gossip().cloned()).await;
     match (gossip, record) {
         (Some(gossip), Some(record)) => Ok((gossip, record)),
-        _ => Err(Refusal::new(
+        _ => Err(ApiError::new(
             Reason::Unsupported,
             "gossip is not running: this server was started without --serf, or has only just become the leader",
         )),
@@ -186,7 +186,7 @@ fn ready(holders: &Holders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> An
     if bad.is_empty() {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         Reason::WrongState,
         format!(
             "{what}: {}; nothing was changed: try again when all servers are online and their UDP port is open, or remove a lost server with prismctl peer rm",
@@ -229,62 +229,62 @@ pub(crate) async fn list(app: &Arc<App>) -> Answered<Response<Body>> {
     }
 }
 
-async fn change(app: &App, ask: &Ask, change: KeyChange) -> Answered<Arc<dyn Gossip>> {
+async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> Answered<Arc<dyn Gossip>> {
     let (gossip, record) = there(app).await?;
     let next = gossip.changed(&record, change)?;
-    app.propose(ask, Command::SetGossipKeys(next)).await?;
+    app.propose(request, Command::SetGossipKeys(next)).await?;
     Ok(gossip)
 }
 
 /// Changes the keys.
-pub(crate) async fn act(app: &Arc<App>, op: Op, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> Answered<Response<Body>> {
     match op {
-        Op::KeyUse => make_primary(app, ask).await,
-        Op::KeyRemove => remove(app, ask).await,
-        _ => install(app, ask).await,
+        Op::KeyUse => make_primary(app, request).await,
+        Op::KeyRemove => remove(app, request).await,
+        _ => install(app, request).await,
     }
 }
 
-async fn install(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: GossipKeyInstall = ask.json()?;
-    let gossip = change(app, &ask, KeyChange::Install(body.key)).await?;
+async fn install(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: GossipKeyInstall = request.json()?;
+    let gossip = change(app, &request, KeyChange::Install(body.key)).await?;
     answer::json(&followed(app, &*gossip).await?)
 }
 
-fn named(ask: &Ask, record: &GossipRecord) -> Answered<KeyName> {
-    let given = ask.param("id")?;
+fn named(request: &ApiRequest, record: &GossipRecord) -> Answered<KeyName> {
+    let given = request.param("id")?;
     let known = parse(given).filter(|id| record.keys.contains(id));
     known.ok_or_else(|| {
         let names: Vec<String> = record.keys.iter().map(key_text).collect();
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "there is no gossip key {given:?}; installed keys: {}",
             names.join(", ")
         ))
     })
 }
 
-async fn make_primary(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+async fn make_primary(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     let (gossip, record) = there(app).await?;
-    let id = named(&ask, &record)?;
+    let id = named(&request, &record)?;
     if record.keys.first() != Some(&id) {
         let holders = holders(app, &*gossip).await;
         let what = format!("not every server has key {}", key_text(&id));
         ready(&holders, &what, |keys| keys.contains(&id))?;
-        change(app, &ask, KeyChange::Use(id)).await?;
+        change(app, &request, KeyChange::Use(id)).await?;
     }
     answer::json(&followed(app, &*gossip).await?)
 }
 
-async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     let (gossip, record) = there(app).await?;
-    let id = named(&ask, &record)?;
+    let id = named(&request, &record)?;
     let Some(primary) = record
         .keys
         .first()
         .copied()
         .filter(|primary| *primary != id)
     else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             format!(
                 "key {} is the primary encryption key; switch to another key first with prismctl peer key use",
@@ -298,7 +298,7 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
         key_text(&primary)
     );
     ready(&holders, &what, |keys| keys.first() == Some(&primary))?;
-    change(app, &ask, KeyChange::Remove(id)).await?;
+    change(app, &request, KeyChange::Remove(id)).await?;
     followed(app, &*gossip).await?;
     Ok(answer::nothing())
 }

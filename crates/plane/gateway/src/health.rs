@@ -5,21 +5,21 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
 use prism_api::HealthView;
-use prism_control::Seat;
+use prism_control::LeaderState;
 use prism_types::{NodeState, SandboxState, TaskState};
 
 use crate::answer;
+use crate::api_error::Answered;
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::config::{DiskGauge, DiskRoom};
-use crate::desk::Desk;
 use crate::gossip_metrics;
+use crate::leader_router::LeaderRouter;
 use crate::metrics::{Text, label};
-use crate::refuse::Answered;
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     if let Some(DiskRoom::Full(why)) = app.config.disk.as_ref().map(DiskGauge::read) {
-        return full(app, ask, why);
+        return full(app, request, why);
     }
     let status = app.control.store().status();
     let (initialised, nodes) = app
@@ -49,29 +49,32 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
         reasons,
         version: app.config.version.clone(),
     })?;
-    if !ready && !ask.query.flag("always") {
+    if !ready && !request.query.flag("always") {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
     Ok(response)
 }
 
 /// Of a server that does not lead: it is ready when it knows who does.
-pub(crate) fn following(desk: &Desk, request: &Request<Body>) -> Answered<Response<Body>> {
-    let ready = matches!(desk.ground.seats.now(), Seat::There(_));
+pub(crate) fn following(
+    router: &LeaderRouter,
+    request: &Request<Body>,
+) -> Answered<Response<Body>> {
+    let ready = matches!(router.deps.seats.now(), LeaderState::There(_));
     let reason = if ready {
         "another server is the leader; requests are forwarded to it".to_owned()
     } else {
-        desk.nobody().rejection.message
+        router.nobody().rejection.message
     };
     let mut reasons = vec![reason];
-    if let Some(store) = &desk.common.config.store {
+    if let Some(store) = &router.common.config.store {
         reasons.extend(store.read().warnings);
     }
     let mut response = answer::json(&HealthView {
         live: true,
         ready,
         reasons,
-        version: desk.common.config.version.clone(),
+        version: router.common.config.version.clone(),
     })?;
     let always = request.uri().query().is_some_and(|q| q.contains("always"));
     if !ready && !always {
@@ -81,14 +84,14 @@ pub(crate) fn following(desk: &Desk, request: &Request<Body>) -> Answered<Respon
 }
 
 /// The state is locked until there is room, so nothing of it is asked.
-fn full(app: &App, ask: &Ask, why: String) -> Answered<Response<Body>> {
+fn full(app: &App, request: &ApiRequest, why: String) -> Answered<Response<Body>> {
     let mut response = answer::json(&HealthView {
         live: true,
         ready: false,
         reasons: vec![why],
         version: app.config.version.clone(),
     })?;
-    if !ask.query.flag("always") {
+    if !request.query.flag("always") {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
     Ok(response)

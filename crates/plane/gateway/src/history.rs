@@ -7,8 +7,8 @@ use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key
 use prism_store::{Key, KeyRange};
 use prism_types::{JobId, JobState, MessageMarker, NodeId, Reason, TaskRef, TaskState};
 
+use crate::api_error::Answered;
 use crate::app::App;
-use crate::refuse::Answered;
 use crate::{logs, tasks};
 
 /// Events that are read from the store at once.

@@ -15,10 +15,10 @@ use prism_types::{Name, Noun, Outcome, Reason, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::{App, to_the_end};
-use crate::ask::Ask;
 use crate::query::Query;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, conditions};
 
 /// Answers that are remembered.
@@ -42,7 +42,7 @@ pub(crate) async fn key_of(
         .ok()
         .filter(|t| (1..=KEY_MAX).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_graphic()));
     let (Some(text), None) = (text, given.next()) else {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "the idempotency-key header must be a single value of 1 to {KEY_MAX} visible ASCII characters, without spaces"
         ))
         .detail("field", "idempotency-key"));
@@ -98,19 +98,19 @@ pub(crate) async fn as_stored(
 }
 
 /// Runs the handler of a request, unless that was done under its key.
-pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
     use Op::*;
-    let Some(key) = ask.key.clone() else {
-        return conditions::serve(app, ask).await;
+    let Some(key) = request.key.clone() else {
+        return conditions::serve(app, request).await;
     };
-    match ask.route.op {
+    match request.route.op {
         // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
         ExecInput | ChannelWrite | SnapshotCreate | FilePut | FileDelete | ArchivePut
         | ExecSignal | ExecResize | SandboxSignal | SecretSet | VolumePut | VolumeRemove
         | ImageRemove | SnapshotDelete | WebhookTest => {
-            return to_the_end(remembered(app.clone(), key, ask)).await;
+            return to_the_end(remembered(app.clone(), key, request)).await;
         }
-        ChannelOpen | ChannelClose => return remembered(app.clone(), key, ask).await,
+        ChannelOpen | ChannelClose => return remembered(app.clone(), key, request).await,
         _ => {}
     }
     let Ok(Some(first)) = app
@@ -118,28 +118,34 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
         .read(|s| prism_state::answered(s, &key, app.control.now()))
         .await
     else {
-        return conditions::serve(app, ask).await;
+        return conditions::serve(app, request).await;
     };
-    keep_subject(app, &mut ask).await;
+    keep_subject(app, &mut request).await;
     // A refusal that will pass is not `applied`, at which clients give up; nor may it be `not_applied`.
-    ask.effect.mark();
-    conditions::serve(app, ask).await.map_err(|mut refusal| {
-        if !refusal.rejection.retryable {
-            refusal.rejection.outcome = Outcome::Applied;
-            refusal.rejection.message +=
-                "; this request was already applied with the same idempotency key";
-        }
-        match first {
-            Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
-            _ => refusal,
-        }
-    })
+    request.effect.mark();
+    conditions::serve(app, request)
+        .await
+        .map_err(|mut refusal| {
+            if !refusal.rejection.retryable {
+                refusal.rejection.outcome = Outcome::Applied;
+                refusal.rejection.message +=
+                    "; this request was already applied with the same idempotency key";
+            }
+            match first {
+                Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
+                _ => refusal,
+            }
+        })
 }
 
-async fn remembered(app: Arc<App>, key: IdempotencyKey, ask: Ask) -> Answered<Response<Body>> {
+async fn remembered(
+    app: Arc<App>,
+    key: IdempotencyKey,
+    request: ApiRequest,
+) -> Answered<Response<Body>> {
     let first = async {
-        let effect = ask.effect.clone();
-        let (head, body) = match conditions::serve(&app, ask)
+        let effect = request.effect.clone();
+        let (head, body) = match conditions::serve(&app, request)
             .await
             .map_err(|why| effect.amend(why))
         {
@@ -158,7 +164,7 @@ async fn remembered(app: Arc<App>, key: IdempotencyKey, ask: Ask) -> Answered<Re
     let (body, tag) = app
         .replays
         .cell(&key)?
-        .get_or_try_init::<Refusal, _, _>(|| first)
+        .get_or_try_init::<ApiError, _, _>(|| first)
         .await?
         .clone()?;
     let mut answer = if body.is_empty() {
@@ -171,26 +177,26 @@ async fn remembered(app: Arc<App>, key: IdempotencyKey, ask: Ask) -> Answered<Re
 }
 
 /// Has a repeat be about what its name meant the first time.
-async fn keep_subject(app: &App, ask: &mut Ask) {
-    let (Some(key), Ok(name)) = (&ask.key, ask.param("id")) else {
+async fn keep_subject(app: &App, request: &mut ApiRequest) {
+    let (Some(key), Ok(name)) = (&request.key, request.param("id")) else {
         return;
     };
     let first = |s: &prism_state::State| {
         let then = s.key_used(&key.key, app.control.now())?;
-        match ask.route.noun {
-            Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &ask.sight(), then),
-            Noun::Sandboxes => s.sandbox_as_of(name, &ask.sight(), then),
+        match request.route.noun {
+            Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &request.visibility(), then),
+            Noun::Sandboxes => s.sandbox_as_of(name, &request.visibility(), then),
             _ => None,
         }
     };
     if let Some(id) = app.control.read(first).await {
-        ask.params.insert(0, ("id".to_owned(), id.to_string()));
+        request.params.insert(0, ("id".to_owned(), id.to_string()));
     }
 }
 
 /// Whether it was carried out under its key already; refuses another request under that.
-pub(crate) async fn is_repeat(app: &App, ask: &Ask) -> Answered<bool> {
-    let Some(key) = &ask.key else {
+pub(crate) async fn is_repeat(app: &App, request: &ApiRequest) -> Answered<bool> {
+    let Some(key) = &request.key else {
         return Ok(false);
     };
     Ok(app
@@ -289,7 +295,7 @@ impl Replays {
                 *digest = key.request_digest;
             }
             if *digest != key.request_digest {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     Reason::KeyReused,
                     "this idempotency key was already used for another request; nothing was changed, use a new key",
                 ));

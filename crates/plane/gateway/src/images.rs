@@ -8,13 +8,13 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
-use prism_protocol::NodeService;
+use prism_protocol::NodeRpc;
 use prism_state::{NodeRecord, Subject};
 use prism_types::{MessageMarker, Outcome, Reason};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 /// How long one node may hold up the list of what all have.
@@ -23,7 +23,7 @@ pub(crate) const NODE_WAIT: Duration = Duration::from_millis(500);
 /// A node that is connected.
 pub(crate) struct Live {
     pub(crate) name: String,
-    pub(crate) service: Arc<dyn NodeService>,
+    pub(crate) service: Arc<dyn NodeRpc>,
     /// The images that it said to have when it greeted last.
     said: Vec<String>,
 }
@@ -34,7 +34,7 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
         .control
         .read(|s| match wanted {
             Some(text) => Ok(vec![s.find_node(text)?.record().clone()]),
-            None => Ok::<_, Refusal>(s.nodes().map(|n| n.record().clone()).collect()),
+            None => Ok::<_, ApiError>(s.nodes().map(|n| n.record().clone()).collect()),
         })
         .await?;
     for node in known
@@ -54,7 +54,7 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
         })
         .collect();
     if live.is_empty() {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::NoPlacement,
             "no such node is connected; nothing was changed, see prismctl node ls",
         )
@@ -63,11 +63,11 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
     Ok(live)
 }
 
-pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let body: ImageLoad = ask.json()?;
+pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let body: ImageLoad = request.json()?;
     let absolute = body.path.starts_with('/') && body.path.len() <= 4096;
     if !absolute || body.path.contains('\0') || body.path.split('/').any(|p| p == "..") {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "path must be an absolute path on the node's host, without `..`",
         )
         .detail("field", "path"));
@@ -78,7 +78,7 @@ pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         let work = node
             .service
             .image_load(body.path.clone(), body.name.clone());
-        match app.on_node(ask, Subject::Cluster, work).await {
+        match app.on_node(request, Subject::Cluster, work).await {
             Ok(loaded) => {
                 image = Some(loaded);
                 done.push(node.name);
@@ -96,7 +96,7 @@ pub(crate) async fn load(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
 }
 
 /// The refusal of the first node that did not load it, with those that did and those that did not.
-fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Refusal> {
+fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
     let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
     let (first, mut refusal) = failed.into_iter().next()?;
     let is_unread = MessageMarker::ImageUnreadable.is_in(&refusal.rejection.message);
@@ -131,7 +131,7 @@ fn not_everywhere(done: &[String], failed: Vec<(String, Refusal)>) -> Option<Ref
     Some(refusal.detail("nodes", done.to_vec()))
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let mut images: BTreeMap<String, Vec<String>> = BTreeMap::new();
     // Without any node there is simply no image.
     let asked = nodes(app, None).await.unwrap_or_default();
@@ -150,7 +150,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .into_iter()
         .map(|(name, nodes)| ImageView { name, nodes })
         .collect();
-    answer::json(&list::slice(ask, views, "i", |i| i.name.clone())?)
+    answer::json(&list::slice(request, views, "i", |i| i.name.clone())?)
 }
 
 #[cfg(test)]
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_load_that_some_nodes_refuse_names_both_kinds() {
-        let missing = Refusal::not_found("/x.tar: cannot open it; nothing was loaded");
+        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded");
         let told = not_everywhere(&["s1".into()], vec![("w1".into(), missing)]).unwrap();
         let said = told.rejection.message;
         assert!(said.contains("loaded on s1, but not on w1"), "{said}");
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_file_that_no_node_has_is_said_to_be_looked_for_on_the_nodes() {
-        let missing = Refusal::not_found("/x.tar: cannot open it; nothing was loaded");
+        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded");
         let told = not_everywhere(&[], vec![("s1".into(), missing)]).unwrap();
         let said = told.rejection.message;
         assert!(said.contains("docker cp); s1 reported: /x.tar"), "{said}");

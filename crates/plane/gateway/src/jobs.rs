@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JobKind, JobView, Op, TaskCounts};
 use prism_spec::{JobSpec, TaskSpec, Work};
-use prism_state::{Command, Counts, Job, Sight, State};
+use prism_state::{Command, Counts, Job, State, Visibility};
 use prism_types::{JobId, JobState, TaskState};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list::{Filter, Period, cursor, limit, page, tag};
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, history, watch};
 
 pub(crate) fn no_tasks() -> TaskCounts {
@@ -96,31 +96,31 @@ fn shown_spec(job: &Job) -> Option<serde_json::Value> {
 /// Jobs that pass, one more than wanted; `read` makes the item while the state is held.
 pub(crate) async fn select<T: Send>(
     app: &App,
-    ask: &Ask,
+    request: &ApiRequest,
     wanted: impl Fn(&Job) -> bool,
     read: impl Fn(&State, &Job) -> T,
 ) -> Answered<Vec<T>> {
-    let filter = Filter::of(ask)?;
-    let after: Option<JobId> = cursor(ask, &tag(ask, "j", "asc"))?;
-    let take = limit(ask)? + 1;
-    let finished = Period::of(ask, "finished")?;
+    let filter = Filter::of(request)?;
+    let after: Option<JobId> = cursor(request, &tag(request, "j", "asc"))?;
+    let take = limit(request)? + 1;
+    let finished = Period::of(request, "finished")?;
     if !finished.has(None)
         && !JobState::ALL
             .iter()
-            .any(|state| state.is_final() && ask.query.takes_state(state.as_str()))
+            .any(|state| state.is_final() && request.query.takes_state(state.as_str()))
     {
-        return Err(
-            Refusal::invalid("jobs in that state have not finished, so nothing can match")
-                .detail("field", "state"),
-        );
+        return Err(ApiError::invalid(
+            "jobs in that state have not finished, so nothing can match",
+        )
+        .detail("field", "state"));
     }
-    let name = ask.query.text("name");
-    let group = ask.query.text("group");
+    let name = request.query.text("name");
+    let group = request.query.text("group");
     let passes = |job: &Job| {
         let spec = job.spec();
         wanted(job)
             && filter.takes(&spec.labels, &spec.namespace)
-            && ask.query.takes_state(job.record().state.as_str())
+            && request.query.takes_state(job.record().state.as_str())
             && filter.created.has(Some(job.record().created))
             && finished.has(job.record().finished)
             && name.is_none_or(|n| n == spec.name.as_str())
@@ -130,7 +130,7 @@ pub(crate) async fn select<T: Send>(
         .control
         .read(|s| {
             let passing = |job: &&Job| passes(job) && filter.takes_owner(s, job.id().0);
-            let jobs: Box<dyn Iterator<Item = &Job>> = match (ask.query.text("order"), after) {
+            let jobs: Box<dyn Iterator<Item = &Job>> = match (request.query.text("order"), after) {
                 (Some("asc"), _) => Box::new(s.jobs().skip_while(|job| Some(job.id()) <= after)),
                 (_, Some(id)) => Box::new(s.jobs_before(id).rev()),
                 (_, None) => Box::new(s.jobs().rev()),
@@ -144,31 +144,34 @@ pub(crate) async fn select<T: Send>(
     Ok(found)
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let items = select(app, ask, |_| true, |s, job| view(s, job, false)).await?;
-    answer::json(&page(items, limit(ask)?, &tag(ask, "j", "asc"), |j| {
-        j.id.to_string()
-    }))
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let items = select(app, request, |_| true, |s, job| view(s, job, false)).await?;
+    answer::json(&page(
+        items,
+        limit(request)?,
+        &tag(request, "j", "asc"),
+        |j| j.id.to_string(),
+    ))
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
-    let sight = ask.sight();
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
+    let visibility = request.visibility();
     let mut found = app
         .control
-        .read(|s| s.find_job(text, &sight).map(|job| view(s, job, true)))
+        .read(|s| s.find_job(text, &visibility).map(|job| view(s, job, true)))
         .await?;
-    if let Some(limit) = ask.query.duration("wait")
+    if let Some(limit) = request.query.duration("wait")
         && !found.status.is_final()
     {
         let _kept_until_read = app.control.hold(found.id);
-        watch::job_end(app, ask, found.id, limit).await?;
+        watch::job_end(app, request, found.id, limit).await?;
         // By its id: the name may mean a newer one by now.
         let id = found.id.to_string();
-        let again = |s: &State| s.find_job(&id, &sight).map(|job| view(s, job, true));
+        let again = |s: &State| s.find_job(&id, &visibility).map(|job| view(s, job, true));
         found = app.control.read(again).await?;
     }
-    if let Some(seconds) = ask.query.number("hold") {
+    if let Some(seconds) = request.query.number("hold") {
         app.control
             .hold_for(found.id, std::time::Duration::from_secs(seconds));
     }
@@ -189,16 +192,21 @@ pub(crate) async fn with_cause(app: &App, mut found: JobView) -> Answered<JobVie
 }
 
 /// The job of a stream. One that is gone on with stays with its job, though the name may mean a newer one by now.
-pub(crate) async fn followed(app: &App, ask: &Ask, before: Option<JobId>) -> Answered<JobId> {
-    let (text, sight) = (ask.param("id")?, ask.sight());
+pub(crate) async fn followed(
+    app: &App,
+    request: &ApiRequest,
+    before: Option<JobId>,
+) -> Answered<JobId> {
+    let (text, visibility) = (request.param("id")?, request.visibility());
     let find = |s: &State| {
         let Some(id) = before else {
-            return Ok(s.find_job(text, &sight)?.id());
+            return Ok(s.find_job(text, &visibility)?.id());
         };
         let job = s
-            .find_job(&id.to_string(), &sight)
+            .find_job(&id.to_string(), &visibility)
             .map_err(|why| crate::sse::expired(&why.message))?;
-        let is_meant = job.spec().name.as_str() == text || s.find_job(text, &sight)?.id() == id;
+        let is_meant =
+            job.spec().name.as_str() == text || s.find_job(text, &visibility)?.id() == id;
         is_meant.then_some(id).ok_or_else(crate::sse::foreign_id)
     };
     app.control.read(find).await
@@ -208,12 +216,12 @@ pub(crate) async fn followed(app: &App, ask: &Ask, before: Option<JobId>) -> Ans
 pub(crate) fn find<'a>(
     state: &'a State,
     text: &str,
-    sight: &Sight,
+    visibility: &Visibility,
     sweep: bool,
 ) -> Answered<&'a Job> {
-    let job = state.find_job(text, sight)?;
+    let job = state.find_job(text, visibility)?;
     if sweep && job.spec().sweep().is_none() {
-        return Err(Refusal::not_found(format!(
+        return Err(ApiError::not_found(format!(
             "{text} is a job, not a sweep; see GET /api/v1/jobs/{text}"
         )));
     }
@@ -221,31 +229,35 @@ pub(crate) fn find<'a>(
 }
 
 /// Proposes the verb of the route; answers with the job's id.
-pub(crate) async fn change(app: &Arc<App>, ask: &Ask, sweep: bool) -> Answered<JobId> {
-    let text = ask.param("id")?;
-    let sight = ask.sight();
-    let found = |s: &State| find(s, text, &sight, sweep).map(|job| (job.id(), job.spec().clone()));
+pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) -> Answered<JobId> {
+    let text = request.param("id")?;
+    let visibility = request.visibility();
+    let found =
+        |s: &State| find(s, text, &visibility, sweep).map(|job| (job.id(), job.spec().clone()));
     let (id, spec) = app.control.read(found).await?;
-    ask.means(&id.to_string(), spec.namespace.as_str())?;
-    let tasks = ask
+    request.means(&id.to_string(), spec.namespace.as_str())?;
+    let tasks = request
         .query
         .text("tasks")
         .map(|text| numbers(text, Some(&spec)));
-    let indexes = ask.query.text("indexes").map(|text| numbers(text, None));
+    let indexes = request
+        .query
+        .text("indexes")
+        .map(|text| numbers(text, None));
     let tasks = tasks
         .into_iter()
         .chain(indexes)
         .reduce(|a, b| Ok([a?, b?].concat()))
         .transpose()?;
-    let command = match (ask.route.op, tasks) {
-        (Op::JobRetry, tasks) => crate::retry::command(app, ask, id, tasks).await?,
+    let command = match (request.route.op, tasks) {
+        (Op::JobRetry, tasks) => crate::retry::command(app, request, id, tasks).await?,
         (Op::JobCancel, Some(tasks)) => Command::CancelTasks { id, tasks },
         (Op::SweepFinish, _) => Command::FinishSweep { id },
         (Op::JobPause | Op::SweepPause, _) => Command::PauseJob { id },
         (Op::JobResume | Op::SweepResume, _) => Command::ResumeJob { id },
         _ => Command::CancelJob { id },
     };
-    app.propose(ask, command).await?;
+    app.propose(request, command).await?;
     Ok(id)
 }
 
@@ -274,7 +286,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         ("indexes", "")
     };
     let wrong = |part: &str| {
-        Refusal::invalid(format!(
+        ApiError::invalid(format!(
             "{field}: expected {names}numbers and ranges such as 2,5,7-9, found {part:?}"
         ))
         .detail("field", field)
@@ -303,7 +315,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
         }
         all.extend((first..=last).take(NAMED + 1).map(index_of));
         if all.len() > NAMED {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "{field}: more than {NAMED} are listed; list fewer, or omit the list to select all"
             )));
         }
@@ -311,8 +323,8 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
     Ok(all)
 }
 
-pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = change(app, &ask, false).await?;
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let id = change(app, &request, false).await?;
     by_id(app, id).await
 }
 
@@ -326,23 +338,23 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
 pub(crate) fn by_id_in(state: &State, id: JobId) -> Answered<&Job> {
     match state.job(id) {
         Some(job) => Ok(job),
-        None => Ok(state.find_job(&id.to_string(), &Sight::everything())?),
+        None => Ok(state.find_job(&id.to_string(), &Visibility::everything())?),
     }
 }
 
 /// `DELETE /jobs/{id}` and `DELETE /sweeps/{id}`: answers with the job as it was, without its texts, which may be too long to remember.
-pub(crate) async fn remove(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let (text, sight) = (ask.param("id")?, ask.sight());
-    let is_sweep = ask.route.op == Op::SweepRemove;
+pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (text, visibility) = (request.param("id")?, request.visibility());
+    let is_sweep = request.route.op == Op::SweepRemove;
     // Under its key a repetition must not take the next job of the name.
     let once = async {
-        let found = |s: &State| find(s, text, &sight, is_sweep).map(|job| view(s, job, false));
+        let found = |s: &State| find(s, text, &visibility, is_sweep).map(|job| view(s, job, false));
         let job = app.control.read(found).await?;
-        ask.means(&job.id.to_string(), &job.namespace)?;
-        let is_repeated = |s: &State| ask.key.as_ref().is_some_and(|key| s.has_key(&key.key));
+        request.means(&job.id.to_string(), &job.namespace)?;
+        let is_repeated = |s: &State| request.key.as_ref().is_some_and(|key| s.has_key(&key.key));
         if app.control.read(is_repeated).await {
             let mut refusal =
-                Refusal::not_found("a job was already removed with this idempotency key");
+                ApiError::not_found("a job was already removed with this idempotency key");
             refusal.rejection.outcome = prism_types::Outcome::Applied;
             return Err(refusal);
         }
@@ -356,7 +368,8 @@ pub(crate) async fn remove(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         {
             app.removed_jobs.keep(with_cause(app, job.clone()).await?);
         }
-        app.propose(ask, Command::RemoveJob { id: job.id }).await?;
+        app.propose(request, Command::RemoveJob { id: job.id })
+            .await?;
         let (after, labels) = Default::default();
         Ok(answer::line(&JobView {
             after,
@@ -366,6 +379,6 @@ pub(crate) async fn remove(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
             ..job
         }))
     };
-    let json = app.replays.once(ask.key.as_ref(), once).await?;
+    let json = app.replays.once(request.key.as_ref(), once).await?;
     Ok(answer::of("application/json", json))
 }

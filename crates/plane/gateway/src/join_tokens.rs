@@ -10,10 +10,10 @@ use prism_state::{Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
 use crate::answer;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list::{cursor, limit, page};
-use crate::refuse::{Answered, Refusal};
 use crate::submit::unexpected;
 
 /// How long one is good unless said.
@@ -48,16 +48,16 @@ fn view(record: &JoinTokenRecord) -> JoinTokenView {
     }
 }
 
-pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: JoinTokenCreate = ask.json()?;
+pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: JoinTokenCreate = request.json()?;
     let Some(joining) = &app.config.joining else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Unsupported,
             "nodes cannot join this server because it was started without --serf",
         ));
     };
     let length = parse_duration(body.expires_in.as_deref().unwrap_or(HOUR))
-        .map_err(|why| Refusal::invalid(why).detail("field", "expires_in"))?;
+        .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     let from: Result<Vec<IpRange>, _> = body
         .from
         .iter()
@@ -65,9 +65,9 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         .map(|text| text.parse())
         .collect();
     let from =
-        from.map_err(|why| Refusal::invalid(format!("from: {why}")).detail("field", "from"))?;
+        from.map_err(|why| ApiError::invalid(format!("from: {why}")).detail("field", "from"))?;
     let internal = |why: prism_pki::IdentityError| {
-        Refusal::new(
+        ApiError::new(
             Reason::Internal,
             format!("cannot create the join token: {why}"),
         )
@@ -92,7 +92,7 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     let (uses, expires) = (record.uses, record.expires);
     let joins_as = role(record.role);
     let command = Command::CreateJoinToken(record);
-    let id = match app.propose(&ask, command).await? {
+    let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
     };
@@ -117,9 +117,9 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     })
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let limit = limit(ask)?;
-    let after: Option<TokenId> = cursor(ask, "k")?;
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let limit = limit(request)?;
+    let after: Option<TokenId> = cursor(request, "k")?;
     let items = app
         .control
         .read(|s| {
@@ -134,12 +134,12 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     answer::json(&page(items, limit, "k", key))
 }
 
-pub(crate) async fn revoke(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
+pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
     let id: TokenId = text
         .parse()
-        .map_err(|e| Refusal::not_found(format!("there is no join token {text:?}: {e}")))?;
+        .map_err(|e| ApiError::not_found(format!("there is no join token {text:?}: {e}")))?;
     let command = Command::RevokeJoinToken { id };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     Ok(answer::nothing())
 }

@@ -5,21 +5,21 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, Reach};
-use prism_state::{Sight, State};
+use prism_state::{State, Visibility};
 use prism_types::{Id, Labels, Name, TimeMs, nearest};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 
 /// Longest cursor that is read, bytes.
 const CURSOR_MAX: usize = 1024;
 
 /// Items wanted in one answer.
-pub(crate) fn limit(ask: &Ask) -> Answered<usize> {
-    match ask.query.number("limit") {
+pub(crate) fn limit(request: &ApiRequest) -> Answered<usize> {
+    match request.query.number("limit") {
         None => Ok(LIMIT_DEFAULT as usize),
-        Some(0) => Err(Refusal::invalid(format!(
+        Some(0) => Err(ApiError::invalid(format!(
             "query parameter limit is 0; expected 1 to {LIMIT_MAX}"
         ))
         .detail("field", "limit")),
@@ -28,16 +28,16 @@ pub(crate) fn limit(ask: &Ask) -> Answered<usize> {
 }
 
 /// The tag of a list's cursors in the order that is asked for.
-pub(crate) fn tag(ask: &Ask, usual: &str, other_order: &str) -> String {
-    match ask.query.text("order") == Some(other_order) {
+pub(crate) fn tag(request: &ApiRequest, usual: &str, other_order: &str) -> String {
+    match request.query.text("order") == Some(other_order) {
         true => format!("{usual}r"),
         false => usual.to_owned(),
     }
 }
 
 /// Where the page before ended. `tag` keeps the cursor of one list from being used on another.
-pub(crate) fn cursor<T: FromStr>(ask: &Ask, tag: &str) -> Answered<Option<T>> {
-    let Some(text) = ask.query.text("cursor") else {
+pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> Answered<Option<T>> {
+    let Some(text) = request.query.text("cursor") else {
         return Ok(None);
     };
     let value = (text.len() <= CURSOR_MAX)
@@ -45,7 +45,7 @@ pub(crate) fn cursor<T: FromStr>(ask: &Ask, tag: &str) -> Answered<Option<T>> {
         .flatten();
     match value {
         Some(value) => Ok(Some(value)),
-        None => Err(Refusal::invalid(
+        None => Err(ApiError::invalid(
             "the cursor is not valid for this list; start again without it",
         )
         .detail("field", "cursor")),
@@ -70,13 +70,13 @@ pub(crate) fn page<T>(
 
 /// A page of a short list that is at hand whole, ordered by name.
 pub(crate) fn slice<T>(
-    ask: &Ask,
+    request: &ApiRequest,
     items: Vec<T>,
     tag: &str,
     at: impl Fn(&T) -> String,
 ) -> Answered<Page<T>> {
-    let limit = limit(ask)?;
-    let after: Option<String> = cursor(ask, tag)?;
+    let limit = limit(request)?;
+    let after: Option<String> = cursor(request, tag)?;
     let rest = items
         .into_iter()
         .filter(|item| after.as_ref().is_none_or(|after| at(item) > *after));
@@ -84,22 +84,23 @@ pub(crate) fn slice<T>(
 }
 
 /// Refuses a list of a namespace that is not there, or of an owner of nothing whose name is close to another's.
-pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
-    let route = ask.route;
+pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> Answered<()> {
+    let route = request.route;
     if route.changes() || route.reach != Reach::Namespaced || route.path_params().next().is_some() {
         return Ok(());
     }
-    let sight = ask.sight();
+    let visibility = request.visibility();
     let check = |s: &State| {
         let outlives =
-            |name| route.op == Op::EventList && sight.only.is_none() && s.has_events_of(name);
-        if let Some(name) = sight.within.as_ref().filter(|name| !outlives(name)) {
-            s.find_namespace(name.as_str(), &sight)?;
+            |name| route.op == Op::EventList && visibility.only.is_none() && s.has_events_of(name);
+        if let Some(name) = visibility.within.as_ref().filter(|name| !outlives(name)) {
+            s.find_namespace(name.as_str(), &visibility)?;
         }
-        ask.query
+        request
+            .query
             .every("label")
-            .try_for_each(|text| refuse_selector(s, &sight, text))?;
-        let Some(text) = ask
+            .try_for_each(|text| refuse_selector(s, &visibility, text))?;
+        let Some(text) = request
             .query
             .text("owner")
             .filter(|text| s.tokens().all(|token| token.name != *text))
@@ -109,12 +110,12 @@ pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
         let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
         let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
         let owners: BTreeSet<&str> = work
-            .filter(|(_, of)| sight.sees(of))
+            .filter(|(_, of)| visibility.sees(of))
             .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
             .collect();
         match nearest(text, owners).filter(|near| *near != text) {
             None => Ok(()),
-            near => Err(Refusal::invalid(format!("no token is called {text:?}"))
+            near => Err(ApiError::invalid(format!("no token is called {text:?}"))
                 .detail("field", "owner")
                 .nearest(near)),
         }
@@ -123,7 +124,7 @@ pub(crate) async fn refuse_unmatchable(app: &App, ask: &Ask) -> Answered<()> {
 }
 
 /// `app=web,canary` may be one value. It is taken for a selector if nothing has that, and something has `app=web`.
-fn refuse_selector(state: &State, sight: &Sight, text: &str) -> Answered<()> {
+fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> Answered<()> {
     let Some((key, value)) = text
         .split_once('=')
         .filter(|_| !text.split(',').all(|term| term.contains('=')))
@@ -139,12 +140,14 @@ fn refuse_selector(state: &State, sight: &Sight, text: &str) -> Answered<()> {
                 .sandboxes()
                 .map(|it| (&it.spec.namespace, &it.spec.labels)),
         );
-        work.any(|(of, labels)| sight.sees(of) && labels.get(key).is_some_and(|own| own == value))
+        work.any(|(of, labels)| {
+            visibility.sees(of) && labels.get(key).is_some_and(|own| own == value)
+        })
     };
     match !exists(value)
         && (value.split(',').any(exists) || value.contains(",!") || value.contains("in ("))
     {
-        true => Err(Refusal::invalid(
+        true => Err(ApiError::invalid(
             "query parameter label: each comma-separated term must be key=value",
         )
         .detail("field", "label")),
@@ -170,14 +173,14 @@ fn is_label(key: &str, value: &str) -> bool {
 pub(crate) struct Period(Option<Range<u64>>);
 
 impl Period {
-    pub(crate) fn of(ask: &Ask, name: &str) -> Answered<Self> {
-        match ["after", "before"].map(|end| ask.query.number(&format!("{name}_{end}"))) {
+    pub(crate) fn of(request: &ApiRequest, name: &str) -> Answered<Self> {
+        match ["after", "before"].map(|end| request.query.number(&format!("{name}_{end}"))) {
             [None, None] => Ok(Self(None)),
-            [Some(from), Some(to)] if from > to => Err(Refusal::invalid(format!(
+            [Some(from), Some(to)] if from > to => Err(ApiError::invalid(format!(
                 "{name}_after is later than {name}_before, so nothing can match"
             ))),
             [Some(from), Some(to)] if from == to && from % prism_types::Millis::DAY.0 == 0 => {
-                Err(Refusal::invalid(format!(
+                Err(ApiError::invalid(format!(
                     "{name}_before excludes the given day, so nothing can match: use the next date"
                 )))
             }
@@ -198,20 +201,20 @@ pub(crate) struct Filter {
     labels: Vec<(String, String)>,
     namespace: Option<String>,
     owner: Option<String>,
-    sight: Sight,
+    visibility: Visibility,
     pub(crate) created: Period,
 }
 
 impl Filter {
-    pub(crate) fn of(ask: &Ask) -> Answered<Self> {
-        let labels: Vec<(String, String)> = ask
+    pub(crate) fn of(request: &ApiRequest) -> Answered<Self> {
+        let labels: Vec<(String, String)> = request
             .query
             .every("label")
             .map(|text| match text.split_once('=') {
                 Some((key, value)) if is_label(key, value) => {
                     Ok((key.to_owned(), value.to_owned()))
                 }
-                _ => Err(Refusal::invalid(format!(
+                _ => Err(ApiError::invalid(format!(
                     "query parameter label is {:?}; expected key=value, once for each key",
                     text.chars().take(40).collect::<String>()
                 ))
@@ -222,19 +225,19 @@ impl Filter {
             .iter()
             .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
         {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "the same label is given with two values, but all label filters must match: send one request for each value",
             )
             .detail("field", "label"));
         }
-        let namespace = ask.query.text("namespace").map(str::to_owned);
-        let sight = ask.sight();
+        let namespace = request.query.text("namespace").map(str::to_owned);
+        let visibility = request.visibility();
         Ok(Self {
             labels,
             namespace,
-            owner: ask.query.text("owner").map(str::to_owned),
-            sight,
-            created: Period::of(ask, "created")?,
+            owner: request.query.text("owner").map(str::to_owned),
+            visibility,
+            created: Period::of(request, "created")?,
         })
     }
 
@@ -267,7 +270,7 @@ impl Filter {
     pub(crate) fn takes(&self, labels: &Labels, namespace: &Name) -> bool {
         let named = self.namespace.as_ref();
         self.takes_labels(labels)
-            && self.sight.sees(namespace)
+            && self.visibility.sees(namespace)
             && named.is_none_or(|n| n == namespace.as_str())
     }
 }

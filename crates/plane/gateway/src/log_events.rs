@@ -13,9 +13,9 @@ use serde_json::json;
 
 use crate::accept::{BYTES, EVENTS};
 use crate::answer::{self, X_ATTEMPT, X_OFFSET};
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::stream::{self, Sink};
 use crate::{execs, jobs, logs, sandboxes, sse};
 
@@ -24,43 +24,43 @@ const HEAD: Duration = Duration::from_secs(1);
 /// Ends the id of the last event of what is over.
 const END: &str = ".end";
 
-async fn raw(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    match ask.route.op {
-        Op::JobLogs => logs::job(app, ask).await,
-        _ => logs::sandbox(app, ask).await,
+async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    match request.route.op {
+        Op::JobLogs => logs::job(app, request).await,
+        _ => logs::sandbox(app, request).await,
     }
 }
 
-pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
-    if ask.query.number("attempt") == Some(0) {
-        return Err(
-            Refusal::invalid("query parameter attempt is 0; attempts are numbered from 1")
-                .detail("field", "attempt"),
-        );
+pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+    if request.query.number("attempt") == Some(0) {
+        return Err(ApiError::invalid(
+            "query parameter attempt is 0; attempts are numbered from 1",
+        )
+        .detail("field", "attempt"));
     }
-    let last = ask.last_event_id();
-    match (ask.prefers(&[BYTES, EVENTS]), &last) {
+    let last = request.last_event_id();
+    match (request.prefers(&[BYTES, EVENTS]), &last) {
         (BYTES, None)
-            if ask.route.op == Op::JobLogs
-                && ask.headers.contains_key(crate::heartbeat::X_HEAD_EARLY) =>
+            if request.route.op == Op::JobLogs
+                && request.headers.contains_key(crate::heartbeat::X_HEAD_EARLY) =>
         {
-            return head_first(app.clone(), ask).await;
+            return head_first(app.clone(), request).await;
         }
-        (BYTES, None) => return raw(app, &ask).await,
+        (BYTES, None) => return raw(app, &request).await,
         (BYTES, _) => return Err(sse::foreign_id()),
         _ => {}
     }
-    let all_attempts = ask.query.text("attempt").is_none();
+    let all_attempts = request.query.text("attempt").is_none();
     let mut before = None;
     if let Some(last) = &last {
-        let whose = resume(&mut ask, last)?;
+        let whose = resume(&mut request, last)?;
         before = Some(whose);
     }
-    let (whose, job) = pin(app, &mut ask, before).await?;
-    let whose = format!("{whose}.{}", which_output(&ask));
+    let (whose, job) = pin(app, &mut request, before).await?;
+    let whose = format!("{whose}.{}", which_output(&request));
     let mut follower = Follower {
         app: app.clone(),
-        ask,
+        request,
         whose,
         job,
         all_attempts,
@@ -71,7 +71,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
     if was_over && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END)) {
         return Ok(answer::nothing());
     }
-    let first = match tokio::time::timeout(HEAD, raw(app, &follower.ask))
+    let first = match tokio::time::timeout(HEAD, raw(app, &follower.request))
         .await
         .ok()
     {
@@ -102,50 +102,56 @@ pub(crate) async fn serve(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Bod
 }
 
 /// Whether a follower goes on without an earlier attempt. It waits for a node that is expected back, and not for one that is offline.
-fn is_gap(why: &Refusal) -> bool {
+fn is_gap(why: &ApiError) -> bool {
     !why.rejection.retryable || why.rejection.reason == Reason::NotFound
 }
 
-fn which_output(ask: &Ask) -> String {
+fn which_output(request: &ApiRequest) -> String {
     format!(
         "{}-{}",
-        ask.query.number("task").unwrap_or(0),
-        ask.query.text("stream").unwrap_or("stdout")
+        request.query.number("task").unwrap_or(0),
+        request.query.text("stream").unwrap_or("stdout")
     )
 }
 
 /// Has the request mean one attempt or exec from now on, whichever is the newest later.
-async fn pin(app: &App, ask: &mut Ask, before: Option<&str>) -> Answered<(String, Option<JobId>)> {
-    if ask.route.op == Op::JobLogs {
+async fn pin(
+    app: &App,
+    request: &mut ApiRequest,
+    before: Option<&str>,
+) -> Answered<(String, Option<JobId>)> {
+    if request.route.op == Op::JobLogs {
         let before = before
             .map(str::parse)
             .transpose()
             .map_err(|_| sse::foreign_id())?;
-        let job = jobs::followed(app, ask, before).await?;
-        ask.params = vec![("id".to_owned(), job.to_string())];
+        let job = jobs::followed(app, request, before).await?;
+        request.params = vec![("id".to_owned(), job.to_string())];
         let task = app
             .control
-            .read(|s| s.task(job, ask.query.number("task").unwrap_or(0) as u32))
+            .read(|s| s.task(job, request.query.number("task").unwrap_or(0) as u32))
             .await;
-        if let Some(task) = task.filter(|_| ask.query.text("attempt").is_none()) {
-            ask.query.set("attempt", logs::usual_attempt(ask, &task));
+        if let Some(task) = task.filter(|_| request.query.text("attempt").is_none()) {
+            request
+                .query
+                .set("attempt", logs::usual_attempt(request, &task));
         }
         return Ok((job.to_string(), Some(job)));
     }
     if let Some((sandbox, exec)) = before.and_then(|whose| whose.split_once('_')) {
-        let now = sandboxes::with_files(app, ask)
+        let now = sandboxes::with_files(app, request)
             .await
             .map_err(|why| sse::expired(&why.rejection.message))?;
         if now.id.to_string() != sandbox {
             return Err(sse::expired("the event id belongs to another sandbox"));
         }
-        let exec = ask.query.text("exec").unwrap_or(exec).to_owned();
-        ask.query.set("exec", exec);
+        let exec = request.query.text("exec").unwrap_or(exec).to_owned();
+        request.query.set("exec", exec);
     }
-    let place = sandboxes::place(app, ask, true).await?;
-    let exec = logs::which_exec(ask, &place).await?;
+    let place = sandboxes::place(app, request, true).await?;
+    let exec = logs::which_exec(request, &place).await?;
     let whose = format!("{}_{exec}", place.id);
-    ask.params = vec![
+    request.params = vec![
         ("id".to_owned(), place.id.to_string()),
         ("exec".to_owned(), exec),
     ];
@@ -156,16 +162,16 @@ async fn pin(app: &App, ask: &mut Ask, before: Option<&str>) -> Answered<(String
 }
 
 /// Raw output whose head does not wait for its task, so that signs of life can follow it.
-async fn head_first(app: Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
-    pin(&app, &mut ask, None).await?;
-    if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &ask)).await {
+async fn head_first(app: Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+    pin(&app, &mut request, None).await?;
+    if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &request)).await {
         return output;
     }
-    let [attempt, offset] =
-        ["attempt", "offset"].map(|name| HeaderValue::from(ask.query.number(name).unwrap_or(0)));
+    let [attempt, offset] = ["attempt", "offset"]
+        .map(|name| HeaderValue::from(request.query.number(name).unwrap_or(0)));
     let headers = [(X_ATTEMPT, attempt), (X_OFFSET, offset.clone())];
     let body = async move {
-        let output = raw(&app, &ask)
+        let output = raw(&app, &request)
             .await
             .ok()
             .filter(|output| output.headers().get(X_OFFSET) == Some(&offset));
@@ -186,7 +192,7 @@ async fn head_first(app: Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
 struct Follower {
     app: Arc<App>,
     /// Its `attempt` and `offset` say where to go on.
-    ask: Ask,
+    request: ApiRequest,
     whose: String,
     job: Option<JobId>,
     all_attempts: bool,
@@ -199,7 +205,7 @@ async fn send(sink: &Sink, event: bytes::Bytes) {
 
 impl Follower {
     fn number(&self, name: &str) -> u64 {
-        self.ask.query.number(name).unwrap_or(0)
+        self.request.query.number(name).unwrap_or(0)
     }
 
     async fn task(&self) -> Option<prism_state::TaskView> {
@@ -234,13 +240,13 @@ impl Follower {
     }
 
     async fn exec(&self, wait: Option<Duration>) -> Answered<(bool, serde_json::Value)> {
-        let exec = execs::look(&self.app, &self.ask, wait).await?;
+        let exec = execs::look(&self.app, &self.request, wait).await?;
         Ok((exec.exit.is_some(), json!(exec)))
     }
 
     async fn has_later_attempt(&self) -> bool {
         let attempt = self
-            .ask
+            .request
             .query
             .number("attempt")
             .filter(|_| self.all_attempts);
@@ -248,8 +254,8 @@ impl Follower {
             .await
             .zip(attempt)
             .is_some_and(|(task, attempt)| {
-                let is_to_come =
-                    task.state == prism_types::TaskState::Queued && self.ask.query.flag("follow");
+                let is_to_come = task.state == prism_types::TaskState::Queued
+                    && self.request.query.flag("follow");
                 u64::from(task.attempt) + u64::from(is_to_come) > attempt
             })
     }
@@ -266,7 +272,7 @@ impl Follower {
         loop {
             let output = match first.take() {
                 Some(output) => Ok(output),
-                None => raw(&self.app, &self.ask).await,
+                None => raw(&self.app, &self.request).await,
             };
             let is_superseded = self.has_later_attempt().await;
             match output {
@@ -288,18 +294,20 @@ impl Follower {
             // Without `follow` an attempt that still ran may have printed more since.
             if !self.all_attempts
                 || self.job.is_none()
-                || !is_superseded && !self.ask.query.flag("follow")
+                || !is_superseded && !self.request.query.flag("follow")
             {
                 break;
             }
             is_retry = true;
-            self.ask.query.set("attempt", self.number("attempt") + 1);
-            self.ask.query.set("offset", 0);
+            self.request
+                .query
+                .set("attempt", self.number("attempt") + 1);
+            self.request.query.set("offset", 0);
         }
-        let follows = self.ask.query.flag("follow");
+        let follows = self.request.query.flag("follow");
         while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {
             if self.app.stop.is_cancelled() {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     Reason::NotLeader,
                     "the server is shutting down",
                 ));
@@ -316,7 +324,7 @@ impl Follower {
         let (head, body) = output.into_parts();
         let header = |name| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
         let [attempt, mut offset] = [X_ATTEMPT, X_OFFSET].map(|name| header(name).unwrap_or(0));
-        self.ask.query.set("attempt", attempt);
+        self.request.query.set("attempt", attempt);
         let id = |offset: u64| format!("{}.{attempt}.{offset}", self.whose);
         if is_retry {
             send(
@@ -329,7 +337,7 @@ impl Follower {
             let gap = json!({"message": format!("{bytes} bytes were dropped because of the log size limit"), "bytes": bytes});
             send(sink, sse::event(&id(offset), "gap", &gap)).await;
         }
-        let stream = if self.ask.query.text("stream") == Some("stderr") {
+        let stream = if self.request.query.text("stream") == Some("stderr") {
             Stream::Stderr
         } else {
             Stream::Stdout
@@ -340,7 +348,7 @@ impl Follower {
                 .next()
                 .await
                 .transpose()
-                .map_err(|why| Refusal::new(Reason::Lost, why.to_string()))?;
+                .map_err(|why| ApiError::new(Reason::Lost, why.to_string()))?;
             held.extend_from_slice(piece.as_deref().unwrap_or_default());
             while let whole @ 1.. = first_event(&held, piece.is_none()) {
                 let line = execs::line(stream, offset, held.drain(..whole).as_slice(), false);
@@ -348,7 +356,7 @@ impl Follower {
                 send(sink, sse::of_line(&id(offset), "", &line)).await;
             }
             if piece.is_none() {
-                self.ask.query.set("offset", offset);
+                self.request.query.set("offset", offset);
                 return Ok(());
             }
         }
@@ -367,15 +375,16 @@ fn first_event(bytes: &[u8], are_last: bool) -> usize {
 }
 
 /// Has a request go on after an event; answers whose output that was.
-fn resume<'a>(ask: &mut Ask, last: &'a str) -> Answered<&'a str> {
+fn resume<'a>(request: &mut ApiRequest, last: &'a str) -> Answered<&'a str> {
     let [whose, output, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
         .try_into()
         .map_err(|_| sse::foreign_id())?;
     for (name, number) in [("attempt", attempt), ("offset", offset)] {
-        ask.query
+        request
+            .query
             .set(name, number.parse::<u64>().map_err(|_| sse::foreign_id())?);
     }
-    if output != which_output(ask) {
+    if output != which_output(request) {
         return Err(sse::foreign_id());
     }
     Ok(whose)

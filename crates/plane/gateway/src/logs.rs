@@ -16,12 +16,12 @@ use prism_types::{NodeId, Reason, TaskRef, TaskState};
 
 use crate::accept::{BYTES, EVENTS};
 use crate::answer::{X_ATTEMPT, X_OFFSET};
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
+use crate::log_source::LogSource;
 use crate::sandboxes::{self, Place};
 use crate::stream::{self, Sink};
-use crate::tap::Tap;
 use crate::tasks;
 
 /// Longest time that a node holds an empty answer back.
@@ -30,8 +30,8 @@ const WAIT: Duration = Duration::from_secs(20);
 /// How soon a node is asked again that says that it has all of an attempt which is not over.
 const LOOK: Duration = Duration::from_millis(100);
 
-fn stream_of(ask: &Ask) -> Stream {
-    match ask.query.text("stream") {
+fn stream_of(request: &ApiRequest) -> Stream {
+    match request.query.text("stream") {
         Some("stderr") => Stream::Stderr,
         _ => Stream::Stdout,
     }
@@ -39,22 +39,25 @@ fn stream_of(ask: &Ask) -> Stream {
 
 /// An output, and whether it is followed.
 struct Source {
-    tap: Tap,
+    log_source: LogSource,
     follow: bool,
 }
 
 impl Source {
     /// Answers with the output; the first piece is read before the head goes out, so that errors have their status.
     async fn answer(mut self, app: &Arc<App>, offset: u64) -> Answered<Response<Body>> {
-        let first = self.tap.read(offset, app.streams.piece(), None).await?;
+        let first = self
+            .log_source
+            .read(offset, app.streams.piece(), None)
+            .await?;
         if first.end && first.data.is_empty() && offset == 0 && self.was_written(app).await {
-            return Err(Refusal::not_found(
+            return Err(ApiError::not_found(
                 "this output was removed to free disk space: the node reached its log storage limit, and this job had the most output in the largest namespace",
             ));
         }
         let started_at = first.offset;
         let held = app.clone();
-        let job = match self.tap.of {
+        let job = match self.log_source.of {
             LogOf::Task(task) => Some(task.job),
             LogOf::Exec(..) => None,
         };
@@ -77,7 +80,7 @@ impl Source {
 
     /// Whether a task that is over had written something.
     async fn was_written(&self, app: &App) -> bool {
-        let LogOf::Task(task) = self.tap.of else {
+        let LogOf::Task(task) = self.log_source.of else {
             return false;
         };
         let row = tasks::rows(app, task.job, task.index, 1).await.pop();
@@ -85,7 +88,7 @@ impl Source {
         let record = row.zip(records.ok()).and_then(|(row, mut records)| {
             tasks::record_of(&row, &mut records).filter(|record| record.attempt == task.attempt)
         });
-        record.is_some_and(|record| match self.tap.stream {
+        record.is_some_and(|record| match self.log_source.stream {
             Stream::Stdout => record.report.stdout_bytes > 0,
             Stream::Stderr => record.report.stderr_bytes > 0,
         })
@@ -112,7 +115,7 @@ impl Source {
         }
         if let Some((id, name)) = ran(app, task).await {
             let away = || format!("node {name} is not connected");
-            self.tap.node = app.control.node(id).ok_or_else(away)?;
+            self.log_source.node = app.control.node(id).ok_or_else(away)?;
         } else if !is_to_come {
             let all = app
                 .control
@@ -120,7 +123,7 @@ impl Source {
             let (nodes, _) = locate::earlier(app, all.await, task)
                 .await
                 .map_err(|why| why.rejection.message.clone())?;
-            self.tap.node = nodes
+            self.log_source.node = nodes
                 .iter()
                 .find_map(|id| app.control.node(*id))
                 .ok_or("the task's node is not connected")?;
@@ -134,10 +137,10 @@ impl Source {
             let end = chunk.end;
             let empty = chunk.data.is_empty();
             let next = chunk.offset + chunk.data.len() as u64;
-            if !empty && self.tap.send(sink, chunk.data, next).await.is_err() {
-                return self.tap.leave(next).await;
+            if !empty && self.log_source.send(sink, chunk.data, next).await.is_err() {
+                return self.log_source.leave(next).await;
             }
-            match self.tap.of {
+            match self.log_source.of {
                 LogOf::Task(task) if end && self.follow && !is_recorded => {
                     match self.find_again(app, task, next > 0).await {
                         Ok(true) => is_recorded = true,
@@ -154,9 +157,9 @@ impl Source {
             }
             let wait = self.follow.then_some(WAIT);
             let read = tokio::select! {
-                () = sink.gone() => return self.tap.leave(next).await,
+                () = sink.gone() => return self.log_source.leave(next).await,
                 () = app.stop.cancelled() => return sink.break_off("the server is shutting down").await,
-                read = self.tap.read(next, sink.piece(), wait) => read,
+                read = self.log_source.read(next, sink.piece(), wait) => read,
             };
             chunk = match read {
                 // Whoever asks again from there on is told how much is missing.
@@ -173,51 +176,53 @@ impl Source {
 }
 
 /// `GET /sandboxes/{id}/logs` and `GET …/execs/{exec}/output`
-pub(crate) async fn sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let place = sandboxes::place(app, ask, true).await?;
-    let exec = which_exec(ask, &place).await?;
-    of_exec(app, ask, place, exec).await
+pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let place = sandboxes::place(app, request, true).await?;
+    let exec = which_exec(request, &place).await?;
+    of_exec(app, request, place, exec).await
 }
 
 /// The one that is named, or else the last.
-pub(crate) async fn which_exec(ask: &Ask, place: &Place) -> Answered<String> {
-    Ok(match ask.param("exec").ok().or(ask.query.text("exec")) {
-        Some(exec) => exec.to_owned(),
-        None => match place.node.execs(place.id).await?.pop() {
-            Some(last) => last.id,
-            None => {
-                return Err(Refusal::not_found(
-                    "no command has run in this sandbox yet, so there is no output",
-                ));
-            }
+pub(crate) async fn which_exec(request: &ApiRequest, place: &Place) -> Answered<String> {
+    Ok(
+        match request.param("exec").ok().or(request.query.text("exec")) {
+            Some(exec) => exec.to_owned(),
+            None => match place.node.execs(place.id).await?.pop() {
+                Some(last) => last.id,
+                None => {
+                    return Err(ApiError::not_found(
+                        "no command has run in this sandbox yet, so there is no output",
+                    ));
+                }
+            },
         },
-    })
+    )
 }
 
 async fn of_exec(
     app: &Arc<App>,
-    ask: &Ask,
+    request: &ApiRequest,
     place: Place,
     exec: String,
 ) -> Answered<Response<Body>> {
     let source = Source {
-        tap: Tap {
+        log_source: LogSource {
             node: place.node,
             of: LogOf::Exec(place.id, exec),
-            stream: stream_of(ask),
+            stream: stream_of(request),
         },
-        follow: ask.query.flag("follow"),
+        follow: request.query.flag("follow"),
     };
     source
-        .answer(app, ask.query.number("offset").unwrap_or(0))
+        .answer(app, request.query.number("offset").unwrap_or(0))
         .await
 }
 
 /// `GET /jobs/{id}/logs`
-pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let follow = ask.query.flag("follow");
-    let (task, nodes) = attempt(app, ask, follow).await?;
-    let offset = ask.query.number("offset").unwrap_or(0);
+pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let follow = request.query.flag("follow");
+    let (task, nodes) = attempt(app, request, follow).await?;
+    let offset = request.query.number("offset").unwrap_or(0);
     let of = locate::output_of(task);
     let ran = ran(app, task).await;
     if let Some((id, name)) = &ran {
@@ -233,7 +238,7 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
             .node()
     });
     let is_last = on.await.is_some();
-    let mut missing = Refusal::not_found(match is_last && ran.is_none() {
+    let mut missing = ApiError::not_found(match is_last && ran.is_none() {
         true => format!("{of} is on a node that was removed from the cluster"),
         false => {
             format!("no connected node has {of}; it may have been removed to free disk space")
@@ -241,17 +246,17 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     });
     let nodes = match ran {
         Some(_) => nodes,
-        None => nodes_to_ask(app, ask, nodes, task, is_last).await?,
+        None => nodes_to_ask(app, request, nodes, task, is_last).await?,
     };
     for id in nodes {
         let Some(node) = app.control.node(id) else {
             continue;
         };
         let source = Source {
-            tap: Tap {
+            log_source: LogSource {
                 node,
                 of: LogOf::Task(task),
-                stream: stream_of(ask),
+                stream: stream_of(request),
             },
             follow,
         };
@@ -274,21 +279,23 @@ pub(crate) async fn job(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
 /// How much the last one has printed is recorded.
 async fn nodes_to_ask(
     app: &App,
-    ask: &Ask,
+    request: &ApiRequest,
     nodes: Vec<NodeId>,
     task: TaskRef,
     is_last: bool,
 ) -> Answered<Vec<NodeId>> {
     let (nodes, holder) = locate::earlier(app, nodes, task).await?;
     let missing = |which| {
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "no connected node has {}: the attempt ran on a node that {which}, or printed nothing; see prismctl node ls",
             locate::output_of(task)
         ))
     };
     match holder {
         // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
-        _ if ask.query.flag("follow") && ask.prefers(&[BYTES, EVENTS]) == BYTES => Ok(nodes),
+        _ if request.query.flag("follow") && request.prefers(&[BYTES, EVENTS]) == BYTES => {
+            Ok(nodes)
+        }
         Holder::MaybeOffline => Err(missing("is offline").retryable()),
         Holder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
             Err(missing("was removed"))
@@ -298,24 +305,29 @@ async fn nodes_to_ask(
 }
 
 /// The last; but who comes to follow a task that is queued wants the attempt to come.
-pub(crate) fn usual_attempt(ask: &Ask, task: &prism_state::TaskView) -> u32 {
-    let is_next = ask.query.flag("follow")
+pub(crate) fn usual_attempt(request: &ApiRequest, task: &prism_state::TaskView) -> u32 {
+    let is_next = request.query.flag("follow")
         && task.state == TaskState::Queued
-        && ask.query.number("offset").unwrap_or(0) == 0;
+        && request.query.number("offset").unwrap_or(0) == 0;
     task.attempt + u32::from(is_next)
 }
 
 /// Which attempt is meant, and the nodes that may have its output, the likeliest first. Waits for a task that was not
 /// placed yet if it is to be followed.
-async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<NodeId>)> {
-    let text = ask.param("id")?;
+async fn attempt(
+    app: &App,
+    request: &ApiRequest,
+    follow: bool,
+) -> Answered<(TaskRef, Vec<NodeId>)> {
+    let text = request.param("id")?;
     // Another job may get the name while this one is waited for.
-    let asked = app
-        .control
-        .read(|s| s.find_job(text, &ask.sight()).map(prism_state::Job::id));
+    let asked = app.control.read(|s| {
+        s.find_job(text, &request.visibility())
+            .map(prism_state::Job::id)
+    });
     let id = asked.await?;
     let number = |name| {
-        let n = ask.query.number(name)?;
+        let n = request.query.number(name)?;
         u32::try_from(n).ok()
     };
     let index = number("task").unwrap_or(0);
@@ -324,19 +336,19 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
     loop {
         changed.mark_unchanged();
         let found = app.control.read(|s| {
-            let job = s.find_job(&id.to_string(), &ask.sight())?;
+            let job = s.find_job(&id.to_string(), &request.visibility())?;
             let task = s.task(job.id(), index).ok_or_else(|| {
                 let last = job.record().tasks.saturating_sub(1);
-                Refusal::not_found(format!(
+                ApiError::not_found(format!(
                     "job {text} has no task {index}; valid indexes are 0 to {last}"
                 ))
             })?;
             let mut nodes: Vec<NodeId> = s.nodes().map(|n| n.record().id).collect();
             nodes.sort_by_key(|id| Some(*id) != task.node);
-            Ok::<_, Refusal>((job.id(), job.record().state.is_final(), task, nodes))
+            Ok::<_, ApiError>((job.id(), job.record().state.is_final(), task, nodes))
         });
         let (job, over, task, nodes) = found.await?;
-        let attempt = wanted.unwrap_or(usual_attempt(ask, &task));
+        let attempt = wanted.unwrap_or(usual_attempt(request, &task));
         if attempt > task.attempt || attempt == 0 {
             if follow && !over && !task.state.is_final() {
                 tokio::select! {
@@ -345,22 +357,22 @@ async fn attempt(app: &App, ask: &Ask, follow: bool) -> Answered<(TaskRef, Vec<N
                 }
                 // Whoever follows would take the refusal below for the end of the task.
                 let why = "the server is shutting down, and the task has not finished";
-                return Err(Refusal::new(Reason::NotLeader, why).retryable());
+                return Err(ApiError::new(Reason::NotLeader, why).retryable());
             }
             if task.attempt == 0 && task.state.is_final() {
                 let why = format!(
                     "task {index} of job {text} is {} and never ran; see why: prismctl explain {text}",
                     task.state
                 );
-                return Err(Refusal::new(Reason::WrongState, why));
+                return Err(ApiError::new(Reason::WrongState, why));
             }
             let why = format!(
                 "task {index} of job {text} has had {} attempts, so there is no such output",
                 task.attempt
             );
             return Err(match task.state.is_final() {
-                true => Refusal::new(Reason::WrongState, why),
-                false => Refusal::new(
+                true => ApiError::new(Reason::WrongState, why),
+                false => ApiError::new(
                     Reason::WrongState,
                     why + " yet; follow the logs to wait for it",
                 )

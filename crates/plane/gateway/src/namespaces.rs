@@ -7,14 +7,14 @@ use axum::http::Response;
 use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageView};
 use prism_control::{Located, room_for_jobs, snapshot_namespace};
 use prism_protocol::SnapshotCall;
-use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, Sight, State};
+use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, State, Visibility};
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 
 use crate::answer;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list;
-use crate::refuse::{Answered, Refusal};
 
 /// Jobs that an answer names.
 const NAMED: usize = 20;
@@ -57,28 +57,28 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let views: Vec<NamespaceView> = app
         .control
         .read(|s| {
-            let there = s.namespaces().filter(|(r, _)| ask.sees(&r.name));
+            let there = s.namespaces().filter(|(r, _)| request.sees(&r.name));
             there.map(|(record, _)| view(app, s, record)).collect()
         })
         .await;
     let at = |n: &NamespaceView| n.name.to_string();
-    answer::json(&list::slice(ask, views, "n", at)?)
+    answer::json(&list::slice(request, views, "n", at)?)
 }
 
-async fn by_name(app: &App, text: &str, sight: &Sight) -> Answered<Response<Body>> {
+async fn by_name(app: &App, text: &str, visibility: &Visibility) -> Answered<Response<Body>> {
     let found = app.control.read(|s| {
-        let record = s.find_namespace(text, sight)?;
-        Ok::<_, Refusal>(view(app, s, record))
+        let record = s.find_namespace(text, visibility)?;
+        Ok::<_, ApiError>(view(app, s, record))
     });
     answer::json(&found.await?)
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    by_name(app, ask.param("name")?, &ask.sight()).await
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    by_name(app, request.param("name")?, &request.visibility()).await
 }
 
 /// What a quota means for work that was there before it.
@@ -110,12 +110,12 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
 }
 
 /// A namespace may be sent back as it was read. Only its quota is set here, so its rule for keeping has to be as it is.
-async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
-    let sent: serde_json::Value = ask.json().unwrap_or_default();
+async fn take_quota(app: &App, request: &mut ApiRequest) -> Answered<()> {
+    let sent: serde_json::Value = request.json().unwrap_or_default();
     if !sent["quota"].is_object() {
         return Ok(());
     }
-    let name = ask.param("name")?.parse().ok();
+    let name = request.param("name")?.parse().ok();
     let limits = app
         .control
         .read(|s| s.limits(name.as_ref(), app.control.now()))
@@ -123,7 +123,7 @@ async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
     if !sent["retention"].is_null()
         && sent["retention"] != serde_json::json!(retention_view(app, limits))
     {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "retention cannot be changed here; use POST /api/v1/namespaces/NAME/retention",
         )
         .detail("field", "retention"));
@@ -134,26 +134,28 @@ async fn take_quota(app: &App, ask: &mut Ask) -> Answered<()> {
         .into_iter()
         .flat_map(|fields| fields.keys());
     if let Some(beside) = fields.find(|field| known.get(field).is_none()) {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "unknown field {beside:?} next to quota"
         )));
     }
-    ask.body = answer::line(&sent["quota"]);
+    request.body = answer::line(&sent["quota"]);
     Ok(())
 }
 
-pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>> {
-    take_quota(app, &mut ask).await?;
-    let text = ask.param("name")?;
+pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+    take_quota(app, &mut request).await?;
+    let text = request.param("name")?;
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
-        Refusal::new(Reason::Invalid, why.to_string()).detail("field", "name")
+        ApiError::new(Reason::Invalid, why.to_string()).detail("field", "name")
     })?;
     let old = app
         .control
         .read(|s| s.namespace(&name).map(|known| known.quota))
         .await;
-    let mut quota = old.filter(|_| ask.query.flag("merge")).unwrap_or_default();
-    for field in ask.query.words("unlimited") {
+    let mut quota = old
+        .filter(|_| request.query.flag("merge"))
+        .unwrap_or_default();
+    for field in request.query.words("unlimited") {
         match field {
             "cpu" => quota.cpu = None,
             "memory" => quota.memory = None,
@@ -163,8 +165,8 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
         }
     }
     // Generated clients send null for what was left out.
-    if !ask.body.is_empty() {
-        let body: prism_api::Quota = ask.json()?;
+    if !request.body.is_empty() {
+        let body: prism_api::Quota = request.json()?;
         quota = Quota {
             cpu: body.cpu.or(quota.cpu),
             memory: body.memory.or(quota.memory),
@@ -173,16 +175,16 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
             sandboxes: body.sandboxes.or(quota.sandboxes),
         };
     }
-    let new = ask
+    let new = request
         .query
         .given("new")
-        .or(ask.query.flag("merge").then_some(false));
+        .or(request.query.flag("merge").then_some(false));
     let command = Command::PutNamespace {
         name: name.clone(),
         quota,
         new,
     };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     app.control.count_snapshots().await?;
     let there = |s: &State| {
         Some(NamespaceView {
@@ -203,24 +205,25 @@ pub(crate) async fn put(app: &Arc<App>, mut ask: Ask) -> Answered<Response<Body>
     }
 }
 
-pub(crate) async fn remove(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     let app = &app;
     // Whether it is there is decided with the removal itself: a repetition under the same key is to get the same answer, and not that
     // there is none any more.
-    let text = ask.param("name")?;
+    let text = request.param("name")?;
     let Ok(name) = text.parse::<Name>() else {
-        return by_name(app, text, &ask.sight()).await;
+        return by_name(app, text, &request.visibility()).await;
     };
     let record = app.control.read(|s| s.namespace(&name).cloned()).await;
-    crate::snapshots::may_go_with(app, &ask, &name).await?;
+    crate::snapshots::may_go_with(app, &request, &name).await?;
     let remove = || Command::RemoveNamespace { name: name.clone() };
-    while let Err(why) = app.propose(&ask, remove()).await {
+    while let Err(why) = app.propose(&request, remove()).await {
         if why.reason != Reason::Overloaded {
             return Err(why.into());
         }
         let empty = Command::EmptyNamespace { name: name.clone() };
-        ask.effect
-            .record(app.control.propose_for(empty, None, ask.origin()).await)?;
+        request
+            .effect
+            .record(app.control.propose_for(empty, None, request.origin()).await)?;
     }
     // Those on a node that is away are nobody's from now on, and go by their age.
     for Located { snapshot, node, .. } in app.control.snapshots(None).await.0 {
@@ -242,24 +245,24 @@ pub(crate) async fn remove(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
 }
 
 /// `POST /namespaces/{name}/retention`
-pub(crate) async fn retention(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     fn part<T>(
         field: &str,
         said: Option<&str>,
         old: Option<T>,
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Answered<Option<T>> {
-        let wrong = |why| Refusal::invalid(format!("{field}: {why}")).detail("field", field);
+        let wrong = |why| ApiError::invalid(format!("{field}: {why}")).detail("field", field);
         match said {
             None => Ok(old),
             Some("default") => Ok(None),
             Some(text) => parse(text).map(Some).map_err(wrong),
         }
     }
-    let (text, sight) = (ask.param("name")?, ask.sight());
-    let mut body: RetentionChange = ask.json_without(&["keep_size_in_all"])?;
+    let (text, visibility) = (request.param("name")?, request.visibility());
+    let mut body: RetentionChange = request.json_without(&["keep_size_in_all"])?;
     // In a rule as it was read, null is no limit.
-    if ask
+    if request
         .json::<serde_json::Value>()?
         .get("keep_size_in_all")
         .is_some()
@@ -270,7 +273,7 @@ pub(crate) async fn retention(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bo
     }
     let known = app
         .control
-        .read(|s| s.find_namespace(text, &sight).cloned());
+        .read(|s| s.find_namespace(text, &visibility).cloned());
     let NamespaceRecord {
         name,
         retention: old,
@@ -283,7 +286,7 @@ pub(crate) async fn retention(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bo
         jobs: part("keep_jobs", body.keep_jobs.as_deref(), old.jobs, jobs)?,
         size: part("keep_size", body.keep_size.as_deref(), old.size, size)?,
     };
-    app.propose(ask, Command::SetRetention { name, rule })
+    app.propose(request, Command::SetRetention { name, rule })
         .await?;
-    by_name(app, text, &sight).await
+    by_name(app, text, &visibility).await
 }

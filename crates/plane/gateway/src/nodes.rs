@@ -13,9 +13,9 @@ use prism_protocol::{NodeFacts, Readings};
 use prism_state::{Command, IdempotencyKey, Node, Phase, State, answered};
 use prism_types::{Millis, NodeState, Reason, parse_duration};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 pub(crate) const FAILING: &str = "tasks of several jobs failed here and completed on other nodes";
@@ -109,16 +109,16 @@ pub(crate) fn resources_view(control: &Control, node: &Node) -> NodeResources {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let filter = list::Filter::of(ask)?;
-    let limit = list::limit(ask)?;
-    let after: Option<String> = list::cursor(ask, "n")?;
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let filter = list::Filter::of(request)?;
+    let limit = list::limit(request)?;
+    let after: Option<String> = list::cursor(request, "n")?;
     let page = |s: &State| -> Vec<NodeView> {
         let mut nodes: Vec<(&str, &Node)> = s
             .nodes()
             .filter(|n| {
                 filter.takes_labels(&n.record().labels)
-                    && ask.query.takes_state(n.record().state.as_str())
+                    && request.query.takes_state(n.record().state.as_str())
             })
             .map(|n| (n.record().name.as_str(), n))
             .filter(|(name, _)| after.as_ref().is_none_or(|after| *name > after.as_str()))
@@ -136,8 +136,8 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     answer::json(&list::page(found, limit, "n", |n| n.name.clone()))
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = ask.param("id")?;
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = request.param("id")?;
     let found = app
         .control
         .read(|s| s.find_node(id).map(|n| view(&app.control, n)))
@@ -145,8 +145,8 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     answer::json(&found)
 }
 
-pub(crate) async fn resources(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = ask.param("id")?;
+pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = request.param("id")?;
     let found = app
         .control
         .read(|s| s.find_node(id).map(|n| resources_view(&app.control, n)))
@@ -154,8 +154,8 @@ pub(crate) async fn resources(app: &Arc<App>, ask: &Ask) -> Answered<Response<Bo
     answer::json(&found)
 }
 
-pub(crate) async fn health(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = ask.param("id")?;
+pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = request.param("id")?;
     let found = app
         .control
         .read(|s| s.find_node(id).map(|n| health_view(&app.control, n)))
@@ -202,21 +202,25 @@ pub(crate) fn health_view(control: &Control, node: &Node) -> NodeHealth {
     }
 }
 
-pub(crate) async fn cordon(app: &Arc<App>, op: Op, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn cordon(
+    app: &Arc<App>,
+    op: Op,
+    request: ApiRequest,
+) -> Answered<Response<Body>> {
     let on = op == Op::NodeCordon;
-    let text = ask.param("id")?;
+    let text = request.param("id")?;
     let id = app
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
         .await?;
     let command = Command::Cordon { id, on };
-    app.propose(&ask, command).await?;
-    get(app, &ask).await
+    app.propose(&request, command).await?;
+    get(app, &request).await
 }
 
-pub(crate) async fn label(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: LabelsBody = ask.json()?;
-    let text = ask.param("id")?;
+pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: LabelsBody = request.json()?;
+    let text = request.param("id")?;
     let id = app
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
@@ -225,41 +229,41 @@ pub(crate) async fn label(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         body.set.unwrap_or_default(),
         body.remove.unwrap_or_default(),
     );
-    app.propose(&ask, Command::LabelNode { id, set, remove })
+    app.propose(&request, Command::LabelNode { id, set, remove })
         .await?;
-    get(app, &ask).await
+    get(app, &request).await
 }
 
 /// How long what runs on a node that is emptied may go on, unless it is said: as long as with Nomad.
 const DRAIN_LIMIT: Millis = Millis(3_600_000);
 
-pub(crate) async fn drain(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: DrainBody = ask.json()?;
+pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: DrainBody = request.json()?;
     let limit = match body.deadline.as_deref() {
         None => Some(DRAIN_LIMIT),
         Some("none") => None,
         Some(text) => {
             let limit = parse_duration(text).map_err(|why| {
-                Refusal::invalid(format!(
+                ApiError::invalid(format!(
                     "deadline: {why}; use none to wait until the work finishes"
                 ))
             });
             Some(limit.map_err(|why| why.detail("field", "deadline"))?)
         }
     };
-    let text = ask.param("id")?;
+    let text = request.param("id")?;
     let id = app
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
         .await?;
     let command = Command::Drain { id, limit };
-    app.propose(&ask, command).await?;
-    get(app, &ask).await
+    app.propose(&request, command).await?;
+    get(app, &request).await
 }
 
 /// Forgets a node that has no work; one that has joined is no member any more, and is kept out.
-pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
+pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
     let found = |s: &State| {
         let node = s.find_node(text).map(|n| n.record().id);
         let mut members = s.members();
@@ -272,13 +276,13 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         }
     };
     // Of the two steps each has a key: a repetition does what is left of them, and nothing anew.
-    let second = ask.key.clone().map(|key| IdempotencyKey {
+    let second = request.key.clone().map(|key| IdempotencyKey {
         key: format!("{}#member", key.key).into(),
         ..key
     });
     let found = app.control.read(found).await;
     if found.is_err()
-        && (was_done(app, ask.key.as_ref()).await? || was_done(app, second.as_ref()).await?)
+        && (was_done(app, request.key.as_ref()).await? || was_done(app, second.as_ref()).await?)
     {
         return Ok(answer::nothing());
     }
@@ -287,7 +291,7 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     if role == Some(prism_state::MemberRole::Server) {
         let several = app.control.read(|s| s.servers().count() > 1).await;
         if several {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Reason::WrongState,
                 format!(
                     "{text} is a server of the cluster; remove it with prismctl peer rm {text}"
@@ -296,7 +300,7 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         }
     }
     if !is_worker && app.control.node(id).is_some() {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             format!(
                 "node {text} is this server's own node and cannot be removed while the server is running"
@@ -305,11 +309,11 @@ pub(crate) async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     }
     if is_node {
         let command = Command::RemoveNode { id };
-        app.propose(&ask, command).await?;
+        app.propose(&request, command).await?;
     }
     if is_worker {
         let command = Command::RemoveMember { id };
-        let origin = ask.origin();
+        let origin = request.origin();
         app.control.propose_for(command, second, origin).await?;
     }
     Ok(answer::nothing())

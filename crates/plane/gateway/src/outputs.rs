@@ -10,9 +10,9 @@ use prism_protocol::DataCall;
 use prism_spec::{Manifest, Piece};
 use prism_types::{JobId, Reason, TaskRef, TaskState};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::tasks::{self, TaskRow};
 use crate::{answer, jobs, list, stream};
 
@@ -22,20 +22,21 @@ const ASKED_MAX: usize = 4;
 const FILES_MAX: usize = 5_000;
 
 /// The job, and its number of tasks.
-async fn job(app: &App, ask: &Ask) -> Answered<(JobId, u32)> {
-    let text = ask.param("id")?;
+async fn job(app: &App, request: &ApiRequest) -> Answered<(JobId, u32)> {
+    let text = request.param("id")?;
     let (id, spec) = app
         .control
         .read(|s| {
-            jobs::find(s, text, &ask.sight(), false).map(|job| (job.id(), job.spec().clone()))
+            jobs::find(s, text, &request.visibility(), false)
+                .map(|job| (job.id(), job.spec().clone()))
         })
         .await?;
-    match ask.query.number("task") {
-        _ if !spec.has_outputs() => Err(Refusal::invalid(format!(
+    match request.query.number("task") {
+        _ if !spec.has_outputs() => Err(ApiError::invalid(format!(
             "{} has no `outputs`, so its tasks' files are not saved",
             spec.name
         ))),
-        Some(task) if task >= spec.task_count().into() => Err(Refusal::not_found(format!(
+        Some(task) if task >= spec.task_count().into() => Err(ApiError::not_found(format!(
             "{} has no task {task}",
             spec.name
         ))),
@@ -67,7 +68,7 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
             Ok(answer) => {
                 return Ok(Some((
                     Manifest::parse(&answer.into_bytes())
-                        .map_err(|why| Refusal::new(Reason::Lost, why))?,
+                        .map_err(|why| ApiError::new(Reason::Lost, why))?,
                     node,
                 )));
             }
@@ -84,12 +85,12 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
     let node = row.node.as_deref().unwrap_or("(unknown)");
     Err(
         match row.node.is_some() && own.is_some_and(|own| app.control.node(own).is_none()) {
-            true => Refusal::new(
+            true => ApiError::new(
                 Reason::Lost,
                 format!("its node {node} is not connected, and {why}"),
             )
             .retryable(),
-            false => Refusal::new(
+            false => ApiError::new(
                 Reason::Lost,
                 format!("its node {node} was removed or has lost the files, and {why}"),
             ),
@@ -98,14 +99,18 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest
 }
 
 /// The file of a request, and who has it.
-async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, DataNode)> {
+async fn find_file(
+    app: &App,
+    request: &ApiRequest,
+    job: JobId,
+) -> Answered<(String, u64, DataNode)> {
     let (task, said) = (
-        ask.query.number("task").unwrap_or(0) as u32,
-        ask.query.text("path").unwrap_or_default(),
+        request.query.number("task").unwrap_or(0) as u32,
+        request.query.text("path").unwrap_or_default(),
     );
     let path = std::path::Path::new(prism_spec::TASK_DIR).join(said);
     let absent =
-        |why: &str| Refusal::not_found(format!("task {task} has no output file {said:?}{why}"));
+        |why: &str| ApiError::not_found(format!("task {task} has no output file {said:?}{why}"));
     let row = tasks::rows(app, job, task, 1)
         .await
         .pop()
@@ -143,12 +148,12 @@ async fn find_file(app: &App, ask: &Ask, job: JobId) -> Answered<(String, u64, D
     Ok((sha256.to_owned(), file.size, node))
 }
 
-pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (id, count) = job(app, ask).await?;
-    let only = ask.query.number("task").map(|task| task as u32);
-    let mut next = only.or(list::cursor(ask, "f")?).unwrap_or(0);
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (id, count) = job(app, request).await?;
+    let only = request.query.number("task").map(|task| task as u32);
+    let mut next = only.or(list::cursor(request, "f")?).unwrap_or(0);
     let (mut items, mut listed) = (Vec::new(), 0);
-    for row in tasks::rows(app, id, next, only.map_or(list::limit(ask)?, |_| 1)).await {
+    for row in tasks::rows(app, id, next, only.map_or(list::limit(request)?, |_| 1)).await {
         next = row.task.index + 1;
         let found = find(app, id, &row).await;
         let retryable = found.as_ref().err().map(|why| why.rejection.retryable);
@@ -200,20 +205,20 @@ fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
     )
 }
 
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (id, _) = job(app, ask).await?;
-    let (sha256, size, node) = find_file(app, ask, id).await?;
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (id, _) = job(app, request).await?;
+    let (sha256, size, node) = find_file(app, request, id).await?;
     let tag = format!("\"{sha256}\"");
-    if let Some(unchanged) = crate::conditions::check(ask, Some(&tag))? {
+    if let Some(unchanged) = crate::conditions::check(request, Some(&tag))? {
         return Ok(unchanged);
     }
-    let asked = ask
+    let asked = request
         .header("range")
-        .filter(|_| ask.header("if-range").is_none_or(|of| of == tag))
+        .filter(|_| request.header("if-range").is_none_or(|of| of == tag))
         .and_then(|range| part(&range, size));
     if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
         let why = format!("the range is outside the file's {size} bytes");
-        return Err(Refusal::invalid(why).with_status(416).detail("size", size));
+        return Err(ApiError::invalid(why).with_status(416).detail("size", size));
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
     let mut piece = Piece::rest(&sha256, size, start);

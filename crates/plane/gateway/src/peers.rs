@@ -10,10 +10,10 @@ use prism_state::quorum::{Replica, lacks_majority};
 use prism_state::{Command, State};
 use prism_types::{Reason, Rejection};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::gossip_keys::{Hint, HintState};
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 /// A server that answers within this time counts as there.
@@ -67,20 +67,20 @@ async fn all(app: &App) -> Vec<PeerView> {
 }
 
 /// Lists them, or takes one out.
-pub(crate) async fn serve(app: &Arc<App>, op: Op, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, op: Op, request: ApiRequest) -> Answered<Response<Body>> {
     match op {
-        Op::PeerRemove => remove(app, ask).await,
-        _ => list(app, &ask).await,
+        Op::PeerRemove => remove(app, request).await,
+        _ => list(app, &request).await,
     }
 }
 
-async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let key = |p: &PeerView| format!("{:020}", p.number);
-    answer::json(&list::slice(ask, all(app).await, "p", key)?)
+    answer::json(&list::slice(request, all(app).await, "p", key)?)
 }
 
-async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
+async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
     let peers = all(app).await;
     let named = |p: &&PeerView| {
         p.id.is_some_and(|id| id.to_string() == text)
@@ -89,10 +89,10 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
     };
     let found = peers.iter().find(named);
     let Some((peer, id)) = found.and_then(|p| Some((p, p.id?))) else {
-        if crate::nodes::was_done(app, ask.key.as_ref()).await? {
+        if crate::nodes::was_done(app, request.key.as_ref()).await? {
             return Ok(answer::nothing());
         }
-        return Err(Refusal::not_found(format!("there is no server {text}")));
+        return Err(ApiError::not_found(format!("there is no server {text}")));
     };
     let work = |s: &State| {
         s.node(id)
@@ -112,7 +112,7 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
         }
         if work > 0 && app.control.node(id).is_some() {
             let name = peer.name.as_ref().map_or(text, |name| name.as_str());
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Reason::WrongState,
                 format!(
                     "server {name} has {work} tasks and sandboxes that would be stopped; drain it first: prismctl node drain {name}"
@@ -120,7 +120,7 @@ async fn remove(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
             ));
         }
     }
-    app.propose(&ask, Command::RemoveMember { id }).await?;
+    app.propose(&request, Command::RemoveMember { id }).await?;
     until_out(app, peer.number).await?;
     Ok(answer::nothing())
 }
@@ -143,7 +143,7 @@ pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> A
             let why = format!(
                 "without this server only {there} of {all} would be online, which is not a majority; start the others first, or remove this server (prismctl peer rm) and then deny {id}"
             );
-            return Err(Refusal::new(Reason::WrongState, why));
+            return Err(ApiError::new(Reason::WrongState, why));
         }
         tokio::time::sleep(LOOK * 5).await;
     }
@@ -194,5 +194,5 @@ fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> Answere
             "without this server only {there} of {voters} would be online, which is not a majority; start or remove the offline servers first"
         ),
     };
-    Err(Refusal::new(Reason::WrongState, why))
+    Err(ApiError::new(Reason::WrongState, why))
 }

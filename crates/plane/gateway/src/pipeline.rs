@@ -16,18 +16,18 @@ use futures::future::BoxFuture;
 use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::{App, Entry};
-use crate::ask::Ask;
 use crate::client::Client;
 use crate::config::DiskRoom;
-use crate::desk::Place;
 use crate::effect::Effect;
 use crate::failover::{Handed, hand_on};
 use crate::heartbeat::Heartbeat;
+use crate::leader_router::Place;
 use crate::query::Query;
-use crate::refuse::{Answered, Refusal};
 use crate::server::Peer;
-use crate::{answer, auth, body, connections, desk, health, idempotency, list, watch};
+use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
 
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Where the connection of a request came from that is handed on.
@@ -58,7 +58,7 @@ pub(crate) async fn run(
     let heartbeat = Heartbeat::of(
         route.filter(|_| !is_handed_on),
         &mut request,
-        entry.desk.common.config.keep_alive,
+        entry.router.common.config.keep_alive,
     );
     let answer = respond(
         entry,
@@ -113,7 +113,7 @@ async fn respond(
         if route.is_some_and(Route::changes) {
             effect.mark();
         }
-        Err(Refusal::new(
+        Err(ApiError::new(
             Reason::Internal,
             "the request failed with an internal error; search the server's log for the request id",
         ))
@@ -135,7 +135,7 @@ async fn respond(
             ) {
                 // Counted and logged, never stored: a flood of them must not grow the store.
                 let reason = refusal.rejection.reason;
-                entry.desk.common.metrics.denied(route, reason.as_str());
+                entry.router.common.metrics.denied(route, reason.as_str());
                 let why = &refusal.rejection.message;
                 let name = route.map_or("unknown", |r| r.op.name());
                 tracing::info!(%request_id, route = name, from, %why, "denied");
@@ -146,7 +146,7 @@ async fn respond(
     let took = began.elapsed();
     let status = response.status().as_u16();
     let name = route.map_or("unknown", |r| r.op.name());
-    entry.desk.common.metrics.observe(route, status, took);
+    entry.router.common.metrics.observe(route, status, took);
     if status >= 500 {
         tracing::warn!(%request_id, %method, route = name, status, ?took, "request failed");
     } else {
@@ -163,15 +163,15 @@ async fn before_the_end(
     served: BoxFuture<'_, Answered<Response<Body>>>,
 ) -> Answered<Response<Body>> {
     let last_moment = async {
-        entry.desk.stop.cancelled().await;
-        tokio::time::sleep(entry.desk.common.config.drain * 5 / 6).await;
+        entry.router.stop.cancelled().await;
+        tokio::time::sleep(entry.router.common.config.drain * 5 / 6).await;
     };
     tokio::select! {
         biased;
         answer = served => answer,
         () = last_moment => {
             effect.abandon();
-            Err(Refusal::new(Reason::NotLeader, "the server is shutting down").retryable())
+            Err(ApiError::new(Reason::NotLeader, "the server is shutting down").retryable())
         }
     }
 }
@@ -184,32 +184,32 @@ async fn placed(
     request: Request<Body>,
     whence: (&str, &str),
 ) -> Answered<Response<Body>> {
-    let desk = &entry.desk;
+    let router = &entry.router;
     let own = matches!(
         route.map(|r| r.op),
         Some(Op::Health | Op::Metrics | Op::OpenApi | Op::OpenApiVersioned)
     );
-    if !desk.leads() && route.is_some() {
+    if !router.leads() && route.is_some() {
         if route.is_some_and(|r| r.op == Op::Health) {
-            return health::following(desk, &request);
+            return health::following(router, &request);
         }
         if own {
-            return serve(&desk.known().await?, route, params, request, whence).await;
+            return serve(&router.known().await?, route, params, request, whence).await;
         }
-        if desk::content(&request) {
-            let request = desk::without_stale(request);
-            let answer = serve(&desk.known().await?, route, params, request, whence).await?;
-            return Ok(desk.marked(answer).await);
+        if leader_router::content(&request) {
+            let request = leader_router::without_stale(request);
+            let answer = serve(&router.known().await?, route, params, request, whence).await?;
+            return Ok(router.marked(answer).await);
         }
     }
     let Some(row) = route else {
         let (parts, _) = request.into_parts();
         return Err(unknown(&parts));
     };
-    let (app, request) = match desk.place().await? {
+    let (app, request) = match router.place().await? {
         Place::Here(app) => (app, request),
-        Place::There(_) if entry.handed_on => return Err(desk.nobody()),
-        Place::There(leader) => match hand_on(desk, row, leader, request, whence).await? {
+        Place::There(_) if entry.handed_on => return Err(router.nobody()),
+        Place::There(leader) => match hand_on(router, row, leader, request, whence).await? {
             Handed::Answered(answer) => return Ok(answer),
             Handed::Back(app, held) => {
                 if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
@@ -219,14 +219,14 @@ async fn placed(
             }
         },
     };
-    let mut request = desk::without_stale(request);
+    let mut request = leader_router::without_stale(request);
     let effect = Effect::of(&mut request);
-    let kept_elsewhere = desk.common.config.store.is_some();
+    let kept_elsewhere = router.common.config.store.is_some();
     let answer = tokio::select! {
         biased;
         answer = serve(&app, route, params, request, whence) => answer,
         // An etcd ends a commit by itself, and says why.
-        why = desk.without_majority(&app.control), if !kept_elsewhere => {
+        why = router.without_majority(&app.control), if !kept_elsewhere => {
             effect.abandon();
             return Err(why);
         }
@@ -277,7 +277,7 @@ async fn serve(
     refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
     let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
-    let params = params.map_err(|why| Refusal::not_found(format!("invalid path: {why}")))?;
+    let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
     let query = query?;
     let (body, room) = body::read(app, route, &parts.headers, body).await?;
     let (key, digest_of_bytes) = match &caller {
@@ -290,7 +290,7 @@ async fn serve(
         }
         _ => (None, None),
     };
-    let ask = Ask {
+    let api_request = ApiRequest {
         route,
         params,
         query,
@@ -305,12 +305,12 @@ async fn serve(
         headers: parts.headers,
     };
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
-        ask.no_body()?;
+        api_request.no_body()?;
     }
 
-    let place = watch::place(app, &ask)?;
-    list::refuse_unmatchable(app, &ask).await?;
-    let answer = idempotency::serve(app, ask).await?;
+    let place = watch::place(app, &api_request)?;
+    list::refuse_unmatchable(app, &api_request).await?;
+    let answer = idempotency::serve(app, api_request).await?;
     let answer = answer.map(|body| connections::holding(body, place));
     let answer = match &caller {
         Some(caller) => watch::while_good(app, caller, answer),
@@ -336,7 +336,7 @@ fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> Answered<()> {
             .query()
             .is_some_and(|all| all.contains("access_token="))
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Unauthenticated,
             "only routes with server-sent events accept access_token; send the token as `Authorization: Bearer`",
         ));
@@ -364,7 +364,7 @@ async fn caller(
     let caller = auth::check(&app.control, (&headers, client), route, hint).await?;
     if in_url.is_some() && caller.role > Role::Submitter {
         let why = "access_token does not accept operator or administrator tokens, because URLs are often logged; use a viewer token: prismctl token create NAME --role viewer";
-        return Err(Refusal::new(Reason::Forbidden, why));
+        return Err(ApiError::new(Reason::Forbidden, why));
     }
     Ok(Some(caller))
 }
@@ -396,7 +396,7 @@ pub(crate) fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
     let message = format!(
         "{why}; nothing was changed, and running work continues: free space, then try again"
     );
-    let mut refusal = Refusal::new(Reason::Pressure, message)
+    let mut refusal = ApiError::new(Reason::Pressure, message)
         .with_status(507)
         .retryable();
     refusal.rejection.retry_after = Some(DISK_AGAIN);
@@ -427,7 +427,7 @@ fn adds(op: Op) -> bool {
 }
 
 /// The answer for a path or method that no row has.
-fn unknown(parts: &request::Parts) -> Refusal {
+fn unknown(parts: &request::Parts) -> ApiError {
     let path = parts.uri.path();
     let shown: String = path.chars().take(120).collect();
     let allowed: Vec<&str> = ROUTES
@@ -438,7 +438,7 @@ fn unknown(parts: &request::Parts) -> Refusal {
     if !allowed.is_empty() {
         let method: String = parts.method.as_str().chars().take(20).collect();
         let allowed = allowed.join(", ");
-        let mut refusal = Refusal::invalid(format!(
+        let mut refusal = ApiError::invalid(format!(
             "{method} is not allowed on {shown}; allowed methods: {allowed}"
         ))
         .with_status(405);
@@ -450,7 +450,7 @@ fn unknown(parts: &request::Parts) -> Refusal {
         || "; GET /openapi.json lists every route".to_owned(),
         |n| format!("; did you mean {n}"),
     );
-    let refusal = Refusal::not_found(format!("there is no route {shown}{hint}"));
+    let refusal = ApiError::not_found(format!("there is no route {shown}{hint}"));
     match near {
         Some(near) => refusal.detail("nearest", near),
         None => refusal,
@@ -468,7 +468,7 @@ fn matches(template: &str, path: &str) -> bool {
     all && parts.next().is_none()
 }
 
-fn refused(refusal: &Refusal, request_id: &str) -> Response<Body> {
+fn refused(refusal: &ApiError, request_id: &str) -> Response<Body> {
     let body = refusal.body(request_id);
     let mut response = answer::of(
         "application/json",
@@ -520,7 +520,7 @@ fn request_id(headers: &HeaderMap) -> String {
         None => {
             let mut entropy = [0; 16];
             let _zero_will_do = getrandom::fill(&mut entropy);
-            Id::new(desk::now().0, u128::from_le_bytes(entropy)).to_string()
+            Id::new(leader_router::now().0, u128::from_le_bytes(entropy)).to_string()
         }
     }
 }

@@ -9,10 +9,10 @@ use prism_protocol::{DataAnswer, DataCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Reason, Rejection};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::images::{NODE_WAIT, nodes};
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 /// The name with its digest.
@@ -43,8 +43,8 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
 }
 
 /// What work that is submitted now would run on.
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let asked = ask.param("name")?;
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let asked = request.param("name")?;
     let having = |s: &prism_state::State| {
         let all = s
             .nodes()
@@ -65,7 +65,7 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             if e.retryable {
                 e.into()
             } else {
-                Refusal::not_found(e.message)
+                ApiError::not_found(e.message)
             }
         })?,
         None => asked.to_owned(),
@@ -73,8 +73,8 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     answer::json(&ImageView { name, nodes })
 }
 
-pub(crate) async fn pull(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let body: ImagePull = ask.json()?;
+pub(crate) async fn pull(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let body: ImagePull = request.json()?;
     let nodes = nodes(app, body.node.as_deref()).await?;
     let name = resolve(app, &body.name, true).await?;
     // The others get it from the first that can; if none can, each says why below.
@@ -99,7 +99,7 @@ pub(crate) async fn pull(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .iter()
             .map(|node| {
                 app.on_node(
-                    ask,
+                    request,
                     Subject::Cluster,
                     node.service.data(DataCall::Pull(name.clone())),
                 )
@@ -141,16 +141,16 @@ pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
     all
 }
 
-pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
     let (mut all, key) = (usage(app, DataCall::Pulls).await, |pull: &PullView| {
         format!("{}.{}", pull.node, pull.name)
     });
     all.sort_by_key(key);
-    answer::json(&list::slice(ask, all, "u", key)?)
+    answer::json(&list::slice(request, all, "u", key)?)
 }
 
-pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let name = ask.param("name")?;
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let name = request.param("name")?;
     let short = |name: &str| {
         name.trim_start_matches("docker.io/")
             .trim_start_matches("library/")
@@ -162,18 +162,18 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             && matches!(&job.spec().image, prism_spec::ImageRef::Named(own) if short(own) == short(name))
     };
     if app.control.read(|s| s.jobs().any(uses)).await {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Conflict,
             format!("an active job uses {name}"),
         ));
     }
-    let mut answer = Err(Refusal::not_found(format!(
+    let mut answer = Err(ApiError::not_found(format!(
         "no connected node has the image {name}"
     )));
     for node in nodes(app, None).await? {
         match app
             .on_node(
-                ask,
+                request,
                 Subject::Cluster,
                 node.service.data(DataCall::RemoveImage(name.to_owned())),
             )

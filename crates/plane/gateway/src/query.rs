@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_api::{Op, Param, ParamKind, Route};
 use prism_types::{FailureCause, nearest, parse_duration};
 
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
 
 /// Longest query that is read, bytes.
 const QUERY_MAX: usize = 16 << 10;
@@ -21,7 +21,7 @@ impl Query {
     pub(crate) fn parse(route: &Route, text: Option<&str>) -> Answered<Self> {
         let text = text.unwrap_or_default();
         if text.len() > QUERY_MAX {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "the query string is {} bytes long; the limit is {QUERY_MAX}",
                 text.len()
             )));
@@ -61,7 +61,7 @@ impl Query {
                 ));
             }
             if found.len() == PARAMS_MAX {
-                return Err(Refusal::invalid(format!(
+                return Err(ApiError::invalid(format!(
                     "more than {PARAMS_MAX} query parameters"
                 )));
             }
@@ -165,7 +165,7 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
         None if names.is_empty() => "; this route takes none".to_owned(),
         None => format!("; this route takes {}", names.join(", ")),
     };
-    let refusal = Refusal::invalid(format!("unknown query parameter {name:?}{hint}"))
+    let refusal = ApiError::invalid(format!("unknown query parameter {name:?}{hint}"))
         .with_cause(FailureCause::UnknownParameter);
     Err(match near {
         Some(near) => refusal.detail("nearest", near),
@@ -186,7 +186,7 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.na
         }),
         ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => match value.parse::<prism_types::Name>() {
             Ok(_) => Ok(value),
-            Err(why) => Err(Refusal::invalid(format!("query parameter {}: {why}", param.name)).detail("field", param.name)),
+            Err(why) => Err(ApiError::invalid(format!("query parameter {}: {why}", param.name)).detail("field", param.name)),
         },
         ParamKind::Integer(max) => match value.parse::<u64>() {
             Ok(n) if n > max && param.name == "limit" => Ok(max.to_string()),
@@ -259,8 +259,8 @@ fn moment(text: &str) -> Option<u64> {
         .next()
 }
 
-fn wrong(name: &str, what: &str) -> Refusal {
-    Refusal::invalid(format!("query parameter {name} {what}")).detail("field", name)
+fn wrong(name: &str, what: &str) -> ApiError {
+    ApiError::invalid(format!("query parameter {name} {what}")).detail("field", name)
 }
 
 /// Undoes percent-encoding and `+`.
@@ -277,7 +277,7 @@ fn decode(text: &str) -> Answered<String> {
                     .filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()));
                 let value = digits.and_then(|d| u8::from_str_radix(d, 16).ok());
                 out.push(value.ok_or_else(|| {
-                    Refusal::invalid(
+                    ApiError::invalid(
                         "the query has a % that is not followed by two hexadecimal digits",
                     )
                 })?);
@@ -287,5 +287,5 @@ fn decode(text: &str) -> Answered<String> {
         }
         i += 1;
     }
-    String::from_utf8(out).map_err(|_| Refusal::invalid("the query is not UTF-8"))
+    String::from_utf8(out).map_err(|_| ApiError::invalid("the query is not UTF-8"))
 }

@@ -5,13 +5,13 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_spec::{Backoff, JobSpec, Submission, WireKind};
-use prism_state::{Sight, State, blob_key, decode_blob};
+use prism_state::{State, Visibility, blob_key, decode_blob};
 use prism_types::{Millis, Reason, nearest};
 use serde_json::Value;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, submit};
 
 /// A larger body is read as a submission only.
@@ -20,17 +20,20 @@ const WHOLE: &str =
     "GET /api/v1/jobs/ID/submission returns the complete job in a form that can be submitted";
 
 /// `GET /jobs/{id}/submission`, and that of a sweep.
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
     let (text, of_sweep) = (
-        ask.param("id")?,
-        ask.route.op == prism_api::Op::SweepSubmissionGet,
+        request.param("id")?,
+        request.route.op == prism_api::Op::SweepSubmissionGet,
     );
     let spec = app
         .control
-        .read(|s| crate::jobs::find(s, text, &ask.sight(), of_sweep).map(|job| job.spec().clone()))
+        .read(|s| {
+            crate::jobs::find(s, text, &request.visibility(), of_sweep)
+                .map(|job| job.spec().clone())
+        })
         .await?;
     if spec.sweep().is_some() && !of_sweep {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "{text} is a sweep; see GET /api/v1/sweeps/{text}/submission"
         )));
     }
@@ -93,7 +96,7 @@ async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
         .and_then(|sweep| sweep.plan())
         .is_some_and(|plan| plan.revision > 0)
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             "this sweep was extended, so no single submission reproduces it; list the points from its results in search.list",
         ));
@@ -120,14 +123,14 @@ async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
             .get(blob_key(&file.sha256).as_bytes(), None)
             .await?;
         let stored = stored.filter(|_| is_own).ok_or_else(|| {
-            Refusal::invalid(format!(
+            ApiError::invalid(format!(
                 "no job in namespace {} has the content of {:?}; {WHOLE}",
                 spec.namespace, file.path
             ))
         })?;
         size += stored.value.len();
         if size > prism_spec::limits::BODY_MAX {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "the job's files exceed the request size limit",
             ));
         }
@@ -143,7 +146,7 @@ async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
 /// Reads a submission, or the `spec` of a job.
 pub(crate) async fn read(
     app: &App,
-    sight: &Sight,
+    visibility: &Visibility,
     kind: WireKind,
     body: Bytes,
 ) -> Answered<Submission> {
@@ -155,22 +158,22 @@ pub(crate) async fn read(
     let json = || serde_json::from_slice::<Value>(&kept).unwrap_or_default();
     let (refusal, sent) = match submit::read(kind, body).await {
         Ok(read) => {
-            return refuse_milliseconds(app, sight, &read.spec, json)
+            return refuse_milliseconds(app, visibility, &read.spec, json)
                 .await
                 .map(|()| read);
         }
         Err(refusal) => (refusal, json()),
     };
     if kind == WireKind::Job && sent["sweep"].is_string() && sent["job"].is_null() {
-        return Err(
-            Refusal::invalid("this is a sweep, not a job: send it to POST /api/v1/sweeps")
-                .detail("field", "sweep"),
-        );
+        return Err(ApiError::invalid(
+            "this is a sweep, not a job: send it to POST /api/v1/sweeps",
+        )
+        .detail("field", "sweep"));
     }
     if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
         return Err(refusal);
     }
-    let wrong = |why: String| Refusal::invalid(format!("invalid job spec: {why}; {WHOLE}"));
+    let wrong = |why: String| ApiError::invalid(format!("invalid job spec: {why}; {WHOLE}"));
     if sent["shortened"] == true {
         return Err(wrong("it is shortened to its first tasks".to_owned()));
     }
@@ -179,7 +182,10 @@ pub(crate) async fn read(
         return Err(wrong(why));
     }
     app.control
-        .read(|s| s.find_namespace(spec.namespace.as_str(), sight).map(drop))
+        .read(|s| {
+            s.find_namespace(spec.namespace.as_str(), visibility)
+                .map(drop)
+        })
         .await?;
     let again = with_files(app, spec).await?;
     submit::read(again.wire_kind(), answer::line(&again.to_wire())).await
@@ -212,7 +218,7 @@ fn unknown_field(sent: &Value, read: &Value) -> Option<String> {
 /// last job of that name had.
 async fn refuse_milliseconds(
     app: &App,
-    sight: &Sight,
+    visibility: &Visibility,
     spec: &JobSpec,
     sent: impl Fn() -> Value,
 ) -> Answered<()> {
@@ -221,11 +227,18 @@ async fn refuse_milliseconds(
     if spec.timeout < Some(LONG) && spec.backoff.max < LONG {
         return Ok(());
     }
-    let sight = Sight {
+    let visibility = Visibility {
         within: Some(spec.namespace.clone()),
-        ..sight.clone()
+        ..visibility.clone()
     };
-    let last = |s: &State| Some(s.find_job(spec.name.as_str(), &sight).ok()?.spec().clone());
+    let last = |s: &State| {
+        Some(
+            s.find_job(spec.name.as_str(), &visibility)
+                .ok()?
+                .spec()
+                .clone(),
+        )
+    };
     let (last, sent) = (app.control.read(last).await, sent());
     let known = [
         (
@@ -246,7 +259,7 @@ async fn refuse_milliseconds(
             let why = format!(
                 "{field}: {ms} means seconds here, but looks like milliseconds copied from a job's spec: write \"{ms}ms\" or \"{ms}s\", or send that spec unchanged"
             );
-            return Err(Refusal::invalid(why).detail("field", field));
+            return Err(ApiError::invalid(why).detail("field", field));
         }
     }
     Ok(())

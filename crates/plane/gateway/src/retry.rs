@@ -7,13 +7,13 @@ use prism_spec::NewLimits;
 use prism_state::Command;
 use prism_types::{JobId, parse_duration};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 
 pub(crate) async fn command(
     app: &App,
-    ask: &Ask,
+    request: &ApiRequest,
     id: JobId,
     tasks: Option<Vec<u32>>,
 ) -> Answered<Command> {
@@ -23,18 +23,18 @@ pub(crate) async fn command(
             .ok_or("expected KEY=VALUE")
     };
     let limits = NewLimits {
-        cpu: parameter(ask, "cpu", str::parse)?,
-        memory: parameter(ask, "memory", str::parse)?,
-        disk: parameter(ask, "disk", str::parse)?,
-        timeout: parameter(ask, "timeout", |text| {
+        cpu: parameter(request, "cpu", str::parse)?,
+        memory: parameter(request, "memory", str::parse)?,
+        disk: parameter(request, "disk", str::parse)?,
+        timeout: parameter(request, "timeout", |text| {
             (text != "none").then(|| parse_duration(text)).transpose()
         })?,
-        concurrency: parameter(ask, "concurrency", |text| {
+        concurrency: parameter(request, "concurrency", |text| {
             (text != "none").then(|| text.parse()).transpose()
         })?,
-        retries: parameter(ask, "retries", str::parse)?,
-        priority: parameter(ask, "priority", str::parse)?,
-        labels: ask
+        retries: parameter(request, "retries", str::parse)?,
+        priority: parameter(request, "priority", str::parse)?,
+        labels: request
             .query
             .every("label")
             .map(label)
@@ -53,23 +53,24 @@ pub(crate) async fn command(
         .control
         .read(|s| s.job(id).map(|job| job.spec().clone()))
         .await;
-    let old = old.ok_or_else(|| Refusal::not_found(format!("job {id} no longer exists")))?;
-    let spec = Arc::new(old.with_limits(limits).map_err(Refusal::invalid)?);
+    let old = old.ok_or_else(|| ApiError::not_found(format!("job {id} no longer exists")))?;
+    let spec = Arc::new(old.with_limits(limits).map_err(ApiError::invalid)?);
     Ok(Command::RetryWith { id, spec, tasks })
 }
 
 fn parameter<T, E: Display>(
-    ask: &Ask,
+    request: &ApiRequest,
     name: &str,
     read: impl Fn(&str) -> Result<T, E>,
 ) -> Answered<Option<T>> {
-    ask.query
+    request
+        .query
         .text(name)
         .map(read)
         .transpose()
         .map_err(|why| wrong(name, why))
 }
 
-fn wrong(name: &str, why: impl Display) -> Refusal {
-    Refusal::invalid(format!("query parameter {name}: {why}")).detail("field", name)
+fn wrong(name: &str, why: impl Display) -> ApiError {
+    ApiError::invalid(format!("query parameter {name}: {why}")).detail("field", name)
 }

@@ -6,16 +6,16 @@ use axum::body::Body;
 use axum::http::Response;
 
 use prism_api::{SandboxView, TimeoutBody};
-use prism_protocol::NodeService;
+use prism_protocol::NodeRpc;
 use prism_spec::ImageRef;
 use prism_state::{Command, SandboxRecord, State};
 use prism_types::{Reason, SandboxId, SandboxState, parse_duration};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::idempotency::is_repeat;
 use crate::list::{Filter, cursor, limit, page};
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, jobs, submit};
 
 pub(crate) fn view(state: &State, record: &SandboxRecord) -> SandboxView {
@@ -52,20 +52,20 @@ pub(crate) fn view(state: &State, record: &SandboxRecord) -> SandboxView {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let filter = Filter::of(ask)?;
-    let limit = limit(ask)?;
-    let tag = crate::list::tag(ask, "s", "asc");
-    let last: Option<SandboxId> = cursor(ask, &tag)?;
-    let name = ask.query.text("name");
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let filter = Filter::of(request)?;
+    let limit = limit(request)?;
+    let tag = crate::list::tag(request, "s", "asc");
+    let last: Option<SandboxId> = cursor(request, &tag)?;
+    let name = request.query.text("name");
     let (all, kept) = (
-        ask.query.flag("all") || ask.query.text("state").is_some(),
-        ask.query.flag("kept"),
+        request.query.flag("all") || request.query.text("state").is_some(),
+        request.query.flag("kept"),
     );
     let items = app
         .control
         .read(|s| {
-            let rest: Box<dyn Iterator<Item = _>> = match ask.query.text("order") {
+            let rest: Box<dyn Iterator<Item = _>> = match request.query.text("order") {
                 Some("asc") => Box::new(s.sandboxes().filter(|b| Some(b.id) > last)),
                 _ => Box::new(
                     s.sandboxes()
@@ -74,7 +74,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
                 ),
             };
             rest.filter(|b| {
-                ask.query.takes_state(b.state.as_str()) && filter.created.has(Some(b.created))
+                request.query.takes_state(b.state.as_str()) && filter.created.has(Some(b.created))
             })
             .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
             .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
@@ -90,43 +90,46 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     }))
 }
 
-async fn id_of(app: &App, ask: &Ask) -> Answered<SandboxId> {
-    let text = ask.param("id")?;
-    let sight = ask.sight();
-    let found = |s: &State| s.find_sandbox(text, &sight).map(|b| (b.id, b.spec.clone()));
+async fn id_of(app: &App, request: &ApiRequest) -> Answered<SandboxId> {
+    let text = request.param("id")?;
+    let visibility = request.visibility();
+    let found = |s: &State| {
+        s.find_sandbox(text, &visibility)
+            .map(|b| (b.id, b.spec.clone()))
+    };
     let (id, spec) = app.control.read(found).await?;
-    ask.means(&id.to_string(), spec.namespace.as_str())?;
+    request.means(&id.to_string(), spec.namespace.as_str())?;
     Ok(id)
 }
 
 /// The sandbox of the request; a name that no living one has means the last one whose files are kept.
-pub(crate) async fn with_files(app: &App, ask: &Ask) -> Answered<SandboxRecord> {
-    let (text, sight) = (ask.param("id")?, ask.sight());
+pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> Answered<SandboxRecord> {
+    let (text, visibility) = (request.param("id")?, request.visibility());
     let sandbox = app
         .control
-        .read(|s| s.find_kept_sandbox(text, &sight).cloned())
+        .read(|s| s.find_kept_sandbox(text, &visibility).cloned())
         .await?;
-    ask.means(&sandbox.id.to_string(), sandbox.spec.namespace.as_str())?;
+    request.means(&sandbox.id.to_string(), sandbox.spec.namespace.as_str())?;
     Ok(sandbox)
 }
 
-pub(crate) async fn stop(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = with_files(app, ask).await?.id;
-    if !is_repeat(app, ask).await? {
+pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = with_files(app, request).await?.id;
+    if !is_repeat(app, request).await? {
         // A node that would not keep the files refuses this.
         place_of(app, id, true).await?.node.is_stopped(id).await?;
     }
-    app.propose(ask, Command::StopSandbox { id }).await?;
+    app.propose(request, Command::StopSandbox { id }).await?;
     submit::past(app, id, &[SandboxState::Stopping]).await;
     by_id(app, id).await
 }
 
-pub(crate) async fn start(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let SandboxRecord { id, node, .. } = with_files(app, ask).await?;
-    if !is_repeat(app, ask).await? {
+pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let SandboxRecord { id, node, .. } = with_files(app, request).await?;
+    if !is_repeat(app, request).await? {
         await_stopped(app, id, node).await?;
     }
-    app.propose(ask, Command::StartSandbox { id }).await?;
+    app.propose(request, Command::StartSandbox { id }).await?;
     submit::settled(app, id).await;
     by_id(app, id).await
 }
@@ -144,7 +147,7 @@ async fn await_stopped(
         })
     };
     if app.control.read(is_away).await {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             format!(
                 "the files of sandbox {id} are on a node that is offline; see prismctl node ls"
@@ -167,7 +170,7 @@ async fn await_stopped(
             .read(|s| s.sandbox(id).is_some_and(SandboxRecord::is_kept))
             .await
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             format!("sandbox {id} is still stopping; try again in a moment"),
         )
@@ -176,14 +179,14 @@ async fn await_stopped(
     Ok(())
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = id_of(app, ask).await?;
-    if let Some(limit) = ask.query.duration("wait") {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = id_of(app, request).await?;
+    if let Some(limit) = request.query.duration("wait") {
         let is_settled = |s: &State| {
             s.sandbox(id)
                 .is_none_or(|b| b.state == SandboxState::Running || b.state.is_final())
         };
-        crate::watch::until(app, ask, (id.0, limit), is_settled).await?;
+        crate::watch::until(app, request, (id.0, limit), is_settled).await?;
     }
     by_id(app, id).await
 }
@@ -202,27 +205,29 @@ pub(crate) async fn by_id(app: &Arc<App>, id: SandboxId) -> Answered<Response<Bo
             }
             answer::json(&view)
         }
-        None => Err(Refusal::not_found(format!("sandbox {id} no longer exists"))),
+        None => Err(ApiError::not_found(format!(
+            "sandbox {id} no longer exists"
+        ))),
     }
 }
 
-pub(crate) async fn delete(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = with_files(app, &ask).await?.id;
+pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let id = with_files(app, &request).await?.id;
     let command = Command::DeleteSandbox { id };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     by_id(app, id).await
 }
 
-pub(crate) async fn timeout(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: TimeoutBody = ask.json()?;
+pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: TimeoutBody = request.json()?;
     let length = body.timeout.as_deref().map(parse_duration).transpose();
-    let length = length.map_err(|why| Refusal::invalid(why).detail("field", "timeout"))?;
-    let id = id_of(app, &ask).await?;
+    let length = length.map_err(|why| ApiError::invalid(why).detail("field", "timeout"))?;
+    let id = id_of(app, &request).await?;
     let until = length
         .filter(|length| length.0 > 0)
         .map(|length| app.control.now().after(length));
     let command = Command::SetSandboxTimeout { id, until };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     by_id(app, id).await
 }
 
@@ -231,16 +236,16 @@ pub(crate) async fn timeout(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>
 pub(crate) struct Place {
     pub(crate) id: SandboxId,
     pub(crate) on: prism_types::NodeId,
-    pub(crate) node: Arc<dyn NodeService>,
+    pub(crate) node: Arc<dyn NodeRpc>,
 }
 
 /// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
 /// (its output and snapshots may still be there) is found as well.
-pub(crate) async fn place(app: &App, ask: &Ask, over: bool) -> Answered<Place> {
+pub(crate) async fn place(app: &App, request: &ApiRequest, over: bool) -> Answered<Place> {
     let id = if over {
-        with_files(app, ask).await?.id
+        with_files(app, request).await?.id
     } else {
-        id_of(app, ask).await?
+        id_of(app, request).await?
     };
     place_of(app, id, over).await
 }
@@ -253,7 +258,9 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
     }
     let record = app.control.read(|s| s.sandbox(id).cloned()).await;
     let Some(record) = record else {
-        return Err(Refusal::not_found(format!("sandbox {id} no longer exists")));
+        return Err(ApiError::not_found(format!(
+            "sandbox {id} no longer exists"
+        )));
     };
     if state == Some(SandboxState::Pending) && record.node.is_none()
         || state == Some(SandboxState::Starting) && !over
@@ -263,7 +270,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
             "sandbox {id} is {} ({why}); try again when it is running",
             record.state
         );
-        return Err(Refusal::new(Reason::WrongState, why)
+        return Err(ApiError::new(Reason::WrongState, why)
             .retryable()
             .detail("status", record.state.as_str()));
     }
@@ -274,7 +281,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
         } else {
             String::new()
         };
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::WrongState,
             format!(
                 "sandbox {id} is {}{why}, but must be running{then}",
@@ -288,7 +295,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
     }
     match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
         Some((on, node)) => Ok(Place { id, on, node }),
-        None => Err(Refusal::new(
+        None => Err(ApiError::new(
             Reason::Lost,
             format!("the node of sandbox {id} is not connected; try again when it reconnects"),
         )

@@ -7,9 +7,9 @@ use prism_spec::{SecretUse, limits};
 use prism_state::{Command, SecretRecord};
 use prism_types::Name;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 fn view(secret: &SecretRecord) -> SecretView {
@@ -20,16 +20,16 @@ fn view(secret: &SecretRecord) -> SecretView {
     }
 }
 
-async fn named(app: &App, ask: &Ask) -> Answered<(Name, String)> {
-    let name = ask.param("name")?;
-    SecretUse::check_name(name).map_err(Refusal::invalid)?;
-    Ok((app.namespace(ask).await?, name.to_owned()))
+async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, String)> {
+    let name = request.param("name")?;
+    SecretUse::check_name(name).map_err(ApiError::invalid)?;
+    Ok((app.namespace(request).await?, name.to_owned()))
 }
 
-pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
     let is_meant = |secret: &&SecretRecord| {
-        ask.sees(&secret.namespace)
-            && ask
+        request.sees(&secret.namespace)
+            && request
                 .query
                 .text("namespace")
                 .is_none_or(|only| only == secret.namespace.as_str())
@@ -40,49 +40,49 @@ pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .await;
     let key = |secret: &SecretView| format!("{}.{}", secret.namespace, secret.name);
     all.sort_by_key(key);
-    answer::json(&list::slice(ask, all, "x", key)?)
+    answer::json(&list::slice(request, all, "x", key)?)
 }
 
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, name) = named(app, ask).await?;
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, request).await?;
     let found = app
         .control
         .read(|s| s.secret(&namespace, &name).map(view))
         .await;
     answer::json(&found.ok_or_else(|| {
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "there is no secret {name} in namespace {namespace}"
         ))
     })?)
 }
 
-pub(crate) async fn set(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, name) = named(app, ask).await?;
-    if !(1..=limits::SECRET_MAX).contains(&ask.body.len()) {
-        return Err(Refusal::invalid(format!(
+pub(crate) async fn set(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, request).await?;
+    if !(1..=limits::SECRET_MAX).contains(&request.body.len()) {
+        return Err(ApiError::invalid(format!(
             "a secret must be 1 to {} bytes long",
             limits::SECRET_MAX
         )));
     }
     let secret = SecretRecord {
-        sealed: app.control.seal(&namespace, &name, &ask.body).await?,
+        sealed: app.control.seal(&namespace, &name, &request.body).await?,
         updated: app.control.now(),
         namespace,
         name,
     };
     let view = view(&secret);
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
-    ask.effect.record(
+    request.effect.record(
         app.control
-            .propose_for(Command::SetSecret(secret), None, ask.origin())
+            .propose_for(Command::SetSecret(secret), None, request.origin())
             .await,
     )?;
     answer::json(&view)
 }
 
-pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, name) = named(app, ask).await?;
-    app.propose(ask, Command::RemoveSecret(namespace, name))
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, request).await?;
+    app.propose(request, Command::RemoveSecret(namespace, name))
         .await?;
     Ok(answer::nothing())
 }

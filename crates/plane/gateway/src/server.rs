@@ -20,11 +20,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::GatewayConfig;
-use crate::app::{Common, Entry, router};
+use crate::app::{Common, Entry, http_router};
 use crate::connections::{self, Connections, Place};
-use crate::desk::{Desk, Ground, Pipe};
-use crate::patient::{Patience, Patient};
+use crate::leader_router::{GatewayDeps, LeaderRouter, Pipe};
 use crate::tls::{self, Face};
+use crate::write_timeout::{Patience, WriteTimeoutStream};
 
 /// Largest head of a request, bytes.
 const HEAD_MAX: usize = 32 << 10;
@@ -38,7 +38,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The API of a server.
 #[derive(Clone, Debug)]
 pub struct Gateway {
-    desk: Arc<Desk>,
+    router: Arc<LeaderRouter>,
     shutdown: CancellationToken,
 }
 
@@ -46,24 +46,24 @@ impl Gateway {
     /// The API of a server that is reached at this address.
     pub fn new(
         address: SocketAddr,
-        ground: Ground,
+        deps: GatewayDeps,
         config: GatewayConfig,
         shutdown: CancellationToken,
     ) -> Self {
         let scheme = if config.tls { "https" } else { "http" };
         let common = Common::new(config, format!("{scheme}://{address}"));
-        let desk = Arc::new(Desk::new(common, ground, shutdown.clone()));
-        Self { desk, shutdown }
+        let router = Arc::new(LeaderRouter::new(common, deps, shutdown.clone()));
+        Self { router, shutdown }
     }
 
     /// Answers requests that another server hands on, until the stream ends. Who asks is checked for each of them, as everywhere.
     pub async fn answer(&self, stream: impl Pipe + 'static) {
         let entry = Entry {
-            desk: self.desk.clone(),
+            router: self.router.clone(),
             handed_on: true,
         };
-        let service = TowerToHyperService::new(router(entry));
-        let http = http(&self.desk.common.config);
+        let service = TowerToHyperService::new(http_router(entry));
+        let http = http(&self.router.common.config);
         let connection = http.serve_connection(TokioIo::new(stream), service);
         tokio::select! {
             ended = connection => if let Err(error) = ended {
@@ -105,18 +105,18 @@ pub fn serve_tls(listener: TcpListener, gateway: Gateway, face: Face) -> BoxFutu
 }
 
 async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
-    let (config, shutdown) = (&gateway.desk.common.config, gateway.shutdown.clone());
+    let (config, shutdown) = (&gateway.router.common.config, gateway.shutdown.clone());
     let drain = config.drain;
     let connections = Connections::new(config.connections_max);
-    let service = router(Entry {
-        desk: gateway.desk.clone(),
+    let service = http_router(Entry {
+        router: gateway.router.clone(),
         handed_on: false,
     });
     let service = crate::cors::allow(service, &config.cors_origins);
     tokio::spawn(
         shutdown
             .clone()
-            .run_until_cancelled_owned(crate::webhooks::deliver(gateway.desk.clone())),
+            .run_until_cancelled_owned(crate::webhooks::deliver(gateway.router.clone())),
     );
     let graceful = GracefulShutdown::new();
     loop {
@@ -140,7 +140,7 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
             service: service.clone(),
             peer,
             place,
-            patience: Patience::new(gateway.desk.common.config.write_timeout),
+            patience: Patience::new(gateway.router.common.config.write_timeout),
         };
         tokio::spawn(guest.received(tuned(stream), face.clone(), graceful.watcher()));
     }
@@ -166,10 +166,10 @@ struct Guest {
 impl Guest {
     /// Serves it until its end, after it has shaken hands if that is asked for.
     async fn received(self, stream: TcpStream, face: Option<Face>, watcher: Watcher) {
-        let common = &self.gateway.desk.common;
+        let common = &self.gateway.router.common;
         let patience = self.patience.clone();
         let Some(face) = face else {
-            let stream = Patient::new(stream, patience);
+            let stream = WriteTimeoutStream::new(stream, patience);
             return self.served(TokioIo::new(stream), None, watcher).await;
         };
         let terms = (&common.metrics, patience);
@@ -199,16 +199,16 @@ impl Guest {
             }
             answered(service.clone(), taken.clone(), patience.clone(), request)
         });
-        let http = http(&self.gateway.desk.common.config);
+        let http = http(&self.gateway.router.common.config);
         let connection = watcher.watch(http.serve_connection(stream, service));
         let is_mute = async {
-            tokio::time::sleep(self.gateway.desk.common.config.header_timeout).await;
+            tokio::time::sleep(self.gateway.router.common.config.header_timeout).await;
             !asked.load(Ordering::Relaxed)
         };
         tokio::select! {
-            true = is_mute => self.gateway.desk.common.metrics.turned_away(peer, "slow", &"timed out waiting for a request"),
+            true = is_mute => self.gateway.router.common.metrics.turned_away(peer, "slow", &"timed out waiting for a request"),
             ended = connection => if let Err(why) = ended {
-                self.gateway.desk.common.metrics.cut(peer, &why, asked.load(Ordering::Relaxed));
+                self.gateway.router.common.metrics.cut(peer, &why, asked.load(Ordering::Relaxed));
             },
             () = self.place.given_away() => tracing::debug!("closed an idle connection to accept a new one"),
         }
@@ -229,14 +229,14 @@ impl Peer {
 
 /// Answers a request; its connection is busy until the last byte of the answer.
 async fn answered(
-    router: Router,
+    http_router: Router,
     place: Arc<Place>,
     patience: Patience,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, std::convert::Infallible> {
     let busy = place.busy();
     let has_no_chunks = request.version() == axum::http::Version::HTTP_10;
-    let answer = TowerToHyperService::new(router).call(request).await?;
+    let answer = TowerToHyperService::new(http_router).call(request).await?;
     let is_stream = answer.body().size_hint().exact().is_none();
     patience.set(is_stream, is_stream && has_no_chunks);
     Ok(answer.map(|body| connections::holding(body, busy)))

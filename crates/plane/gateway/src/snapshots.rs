@@ -7,14 +7,14 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
 use prism_control::{Located, snapshot_namespace, snapshots_of};
-use prism_protocol::{NodeService, Snapshot, SnapshotCall};
+use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
-use prism_state::{RemovedRecord, SandboxRecord, Sight, State, Subject};
+use prism_state::{RemovedRecord, SandboxRecord, State, Subject, Visibility};
 use prism_types::{Bytes, MessageMarker, Name, NodeId, NodeState, Reason, SandboxState};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::sandboxes::{self, place};
 use crate::{answer, list};
 
@@ -25,7 +25,7 @@ const ENTRY: u64 = 2048;
 struct Found {
     view: SnapshotView,
     image: Option<ImageRef>,
-    node: (NodeId, Arc<dyn NodeService>),
+    node: (NodeId, Arc<dyn NodeRpc>),
 }
 
 fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
@@ -46,12 +46,12 @@ fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
 }
 
 /// All that are there for whoever asks, oldest first, and how many nodes did not say.
-async fn seen(app: &App, ask: &Ask) -> (Vec<Found>, usize) {
-    let ((all, silent), sight) = (app.control.snapshots(None).await, ask.sight());
+async fn seen(app: &App, request: &ApiRequest) -> (Vec<Found>, usize) {
+    let ((all, silent), visibility) = (app.control.snapshots(None).await, request.visibility());
     let seen = |state: &State| -> Vec<Found> {
         let sees = |at: &Located| {
             let namespace = snapshot_namespace(state, &at.snapshot);
-            sight.only.is_none() || namespace.is_some_and(|n| sight.sees(&n.name))
+            visibility.only.is_none() || namespace.is_some_and(|n| visibility.sees(&n.name))
         };
         let found = |Located { snapshot, on, node }| Found {
             image: snapshot.origin.as_ref().map(|origin| origin.image.clone()),
@@ -78,19 +78,24 @@ fn is_called(view: &SnapshotView, name: &str, within: Option<&str>) -> bool {
     view.name.as_deref() == Some(name) && (within.is_none() || view.namespace.as_deref() == within)
 }
 
-async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answered<Found> {
-    let (mut all, silent) = seen(app, ask).await;
+async fn find(
+    app: &App,
+    request: &ApiRequest,
+    text: &str,
+    within: Option<&str>,
+) -> Answered<Found> {
+    let (mut all, silent) = seen(app, request).await;
     let elsewhere = all.iter().rfind(|s| is_called(&s.view, text, None));
     let elsewhere = elsewhere.and_then(|s| Some((s.view.id.clone(), s.view.namespace.clone()?)));
     all.retain(|s| s.view.id == text || is_called(&s.view, text, within));
     let shown: String = text.chars().take(80).collect();
     let offline = offline(app).await;
-    let sight = Sight {
+    let visibility = Visibility {
         within: within.and_then(|name| name.parse().ok()),
-        ..ask.sight()
+        ..request.visibility()
     };
     let removed = |s: &State| {
-        s.find_removed("snapshot", text, &sight)
+        s.find_removed("snapshot", text, &visibility)
             .map(RemovedRecord::rejection)
     };
     // A silent node may have a newer one of the name.
@@ -98,17 +103,17 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
         && (silent == 0 || text.parse::<prism_types::Id>().is_ok())
         && let Some(why) = app.control.read(removed).await
     {
-        return Err(Refusal::from(why).detail("field", "snapshot"));
+        return Err(ApiError::from(why).detail("field", "snapshot"));
     }
     let refusal = match (all.pop(), all.pop()) {
         (Some(one), None) => return Ok(one),
-        (Some(one), Some(other)) => Refusal::new(Reason::Conflict, format!("snapshots {} and {} are both named {shown:?}: use an id instead", one.view.id, other.view.id)),
-        (None, _) if silent > 0 && silent <= offline => Refusal::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
-        (None, _) if silent > 0 => Refusal::new(
+        (Some(one), Some(other)) => ApiError::new(Reason::Conflict, format!("snapshots {} and {} are both named {shown:?}: use an id instead", one.view.id, other.view.id)),
+        (None, _) if silent > 0 && silent <= offline => ApiError::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
+        (None, _) if silent > 0 => ApiError::new(
             Reason::Lost,
             format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
         ).retryable(),
-        (None, _) => Refusal::not_found(match within.zip(elsewhere) {
+        (None, _) => ApiError::not_found(match within.zip(elsewhere) {
             Some((here, (id, there))) => format!("there is no snapshot {shown:?} in the namespace {here}; {there} has one: {id}"),
             None => format!("there is no snapshot {shown:?} visible to this token"),
         }),
@@ -119,18 +124,18 @@ async fn find(app: &App, ask: &Ask, text: &str, within: Option<&str>) -> Answere
 /// Puts the id and the image of its snapshot into a spec, and answers the node that it must start on if there is a choice, and its bytes.
 pub(crate) async fn resolve(
     app: &App,
-    ask: &Ask,
+    request: &ApiRequest,
     spec: &mut SandboxSpec,
 ) -> Answered<(Option<NodeId>, u64)> {
     let Some(text) = &spec.snapshot else {
         return Ok((None, 0));
     };
-    let found = find(app, ask, text, Some(spec.namespace.as_str())).await?;
+    let found = find(app, request, text, Some(spec.namespace.as_str())).await?;
     let (room, size) = (spec.resources.disk, found.view.bytes);
     if room.0 > 0 && size > room.0.saturating_add(found.view.files * ENTRY) {
         let size = Bytes(size.next_multiple_of(1 << 20));
         let why = format!("resources.disk: {room} is less than the snapshot size of {size}");
-        return Err(Refusal::invalid(why).detail("field", "resources.disk"));
+        return Err(ApiError::invalid(why).detail("field", "resources.disk"));
     }
     spec.snapshot = Some(found.view.id);
     if let Some(image) = found.image.filter(|_| spec.image == ImageRef::Host) {
@@ -140,8 +145,8 @@ pub(crate) async fn resolve(
     Ok((several.then_some(found.node.0), size))
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let place = place(app, ask, true).await?;
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let place = place(app, request, true).await?;
     let its = snapshots_of(&*place.node)
         .await?
         .into_iter()
@@ -151,20 +156,20 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         .read(|state| its.map(|s| view(state, place.on, s)).collect())
         .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
-    answer::json(&list::slice(ask, views, "p", |s| s.id.clone())?)
+    answer::json(&list::slice(request, views, "p", |s| s.id.clone())?)
 }
 
-pub(crate) async fn list_all(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let within = ask.query.text("namespace");
-    let (all, silent) = seen(app, ask).await;
+pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let within = request.query.text("namespace");
+    let (all, silent) = seen(app, request).await;
     if silent > offline(app).await {
         let why = "an online node did not report its snapshots; try again, or see prismctl node ls";
-        return Err(Refusal::new(Reason::Lost, why).retryable());
+        return Err(ApiError::new(Reason::Lost, why).retryable());
     }
     let views = all.into_iter().map(|found| found.view);
     let views = views.filter(|s| within.is_none() || s.namespace.as_deref() == within);
     answer::json(&list::slice(
-        ask,
+        request,
         views.collect(),
         "p",
         |s: &SnapshotView| s.id.clone(),
@@ -188,25 +193,31 @@ fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> Answered<()> {
         "sandbox {} is waiting to start from snapshot {snapshot}; wait until it is running, or remove the sandbox",
         twin.id
     );
-    Err(Refusal::new(Reason::Conflict, why))
+    Err(ApiError::new(Reason::Conflict, why))
 }
 
 /// Refuses the removal of a namespace from one of whose snapshots a sandbox of another is yet to start.
-pub(crate) async fn may_go_with(app: &App, ask: &Ask, namespace: &Name) -> Answered<()> {
+pub(crate) async fn may_go_with(app: &App, request: &ApiRequest, namespace: &Name) -> Answered<()> {
     let elsewhere = |s: &State| waiting(s).any(|(twin, _)| twin.spec.namespace != *namespace);
     if !app.control.read(elsewhere).await {
         return Ok(());
     }
-    let (mut its, _) = seen(app, ask).await;
+    let (mut its, _) = seen(app, request).await;
     its.retain(|found| found.view.namespace.as_deref() == Some(namespace.as_str()));
     let is_its = |id: &str| its.iter().any(|found| found.view.id == id);
     app.control.read(|state| none_waits(state, is_its)).await
 }
 
-pub(crate) async fn delete(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let (app, ask) = (&app, &ask);
-    let found = find(app, ask, ask.param("id")?, ask.query.text("namespace")).await?;
-    ask.means(
+pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let (app, request) = (&app, &request);
+    let found = find(
+        app,
+        request,
+        request.param("id")?,
+        request.query.text("namespace"),
+    )
+    .await?;
+    request.means(
         &found.view.id,
         found.view.namespace.as_deref().unwrap_or("default"),
     )?;
@@ -228,8 +239,11 @@ pub(crate) async fn delete(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     // The audit event is the namespace's also when the sandbox is forgotten.
     let subject = whose.filter(|_| !has_sandbox).map(Subject::Namespace);
     let subject = subject.unwrap_or(Subject::Sandbox(found.view.sandbox));
-    for snapshot in app.on_node(ask, subject, work).await? {
-        let who = ask.caller.as_ref().map_or("request", |caller| &caller.name);
+    for snapshot in app.on_node(request, subject, work).await? {
+        let who = request
+            .caller
+            .as_ref()
+            .map_or("request", |caller| &caller.name);
         app.control
             .note_removed(&snapshot, format!("by {who}"))
             .await?;
@@ -238,13 +252,17 @@ pub(crate) async fn delete(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
     answer::json(&found.view)
 }
 
-pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     let app = &app;
-    let name = ask.query.text("name").map(str::parse::<Name>).transpose();
+    let name = request
+        .query
+        .text("name")
+        .map(str::parse::<Name>)
+        .transpose();
     let name = name.map_err(|why| {
-        Refusal::invalid(format!("query parameter name: {why}")).detail("field", "name")
+        ApiError::invalid(format!("query parameter name: {why}")).detail("field", "name")
     })?;
-    let sandbox = sandboxes::with_files(app, &ask).await?;
+    let sandbox = sandboxes::with_files(app, &request).await?;
     let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
     let work = async {
         match &name {
@@ -276,13 +294,13 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         None => None,
     };
     if let Some(name) = &name
-        && seen(app, &ask)
+        && seen(app, &request)
             .await
             .0
             .iter()
             .any(|s| is_called(&s.view, name.as_str(), Some(namespace.as_str())))
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Reason::Conflict,
             format!(
                 "snapshot {name} already exists; use another name, or remove it: prismctl sandbox snapshot rm {name}"
@@ -290,11 +308,11 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
         ));
     }
     let taken = app
-        .on_node(&ask, Subject::Sandbox(place.id), work)
+        .on_node(&request, Subject::Sandbox(place.id), work)
         .await?
         .pop();
     let taken = taken
-        .ok_or_else(|| Refusal::new(Reason::Internal, "the node did not return the snapshot"))?;
+        .ok_or_else(|| ApiError::new(Reason::Internal, "the node did not return the snapshot"))?;
     within_quota(app, namespace, &*place.node, &taken).await?;
     answer::json(&app.control.read(|state| view(state, place.on, taken)).await)
 }
@@ -303,7 +321,7 @@ pub(crate) async fn create(app: Arc<App>, ask: Ask) -> Answered<Response<Body>> 
 async fn within_quota(
     app: &App,
     name: &Name,
-    node: &dyn NodeService,
+    node: &dyn NodeRpc,
     taken: &Snapshot,
 ) -> Answered<()> {
     app.control.count_snapshots().await?;
@@ -322,7 +340,7 @@ async fn within_quota(
     app.control.count_snapshots().await?;
     let [size, used] =
         [taken.info.bytes, used.0.saturating_sub(taken.info.bytes)].map(|n| n.div_ceil(1 << 20));
-    Err(Refusal::new(
+    Err(ApiError::new(
         Reason::Conflict,
         format!(
             "{quota} {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots",

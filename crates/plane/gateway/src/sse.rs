@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::accept::EVENTS;
 use crate::answer;
-use crate::refuse::Refusal;
+use crate::api_error::ApiError;
 
 /// An event whose data is a line of JSON, with its end. Without a name it goes to a page's `onmessage`.
 pub(crate) fn of_line(id: &str, name: &str, line: &[u8]) -> Bytes {
@@ -69,13 +69,13 @@ pub(crate) async fn try_again(refusal: Response<Body>) -> Response<Body> {
     answer::of(EVENTS, of_line("", "broken", &why))
 }
 
-pub(crate) fn foreign_id() -> Refusal {
-    Refusal::invalid("Last-Event-ID is not valid for this stream; start again without it")
+pub(crate) fn foreign_id() -> ApiError {
+    ApiError::invalid("Last-Event-ID is not valid for this stream; start again without it")
         .detail("field", "last_event_id")
 }
 
-pub(crate) fn expired(why: &str) -> Refusal {
-    Refusal::new(
+pub(crate) fn expired(why: &str) -> ApiError {
+    ApiError::new(
         Reason::Expired,
         format!("cannot resume the stream: {why}; start again without Last-Event-ID"),
     )

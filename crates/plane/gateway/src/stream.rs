@@ -9,8 +9,8 @@ use futures::stream;
 use tokio::sync::mpsc;
 
 use crate::answer;
+use crate::api_error::ApiError;
 use crate::app::App;
-use crate::refuse::Refusal;
 
 /// Pieces that wait for the connection; a full queue makes the writer wait.
 const QUEUE: usize = 2;
@@ -45,11 +45,11 @@ pub(crate) struct Gone;
 /// Why an answer ends early.
 pub(crate) enum Cut {
     Gone,
-    Refused(Refusal),
+    Refused(ApiError),
 }
 
-impl From<Refusal> for Cut {
-    fn from(refusal: Refusal) -> Self {
+impl From<ApiError> for Cut {
+    fn from(refusal: ApiError) -> Self {
         Self::Refused(refusal)
     }
 }

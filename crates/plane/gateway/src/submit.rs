@@ -11,9 +11,9 @@ use prism_state::{Command, Reply, State, Submission};
 use prism_types::{JobId, Reason, SandboxId, SandboxState};
 
 use crate::admission::Work;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{idempotency, jobs, sandboxes, sweeps};
 
 /// A body up to this many bytes is read where it came in.
@@ -21,7 +21,7 @@ const SMALL: usize = 16 << 10;
 /// Sandboxes that name no disk share half of a quota: so many, unless it says how many there may be.
 const DISK_PARTS: u32 = 5;
 
-impl From<SpecError> for Refusal {
+impl From<SpecError> for ApiError {
     fn from(error: SpecError) -> Self {
         let mut refusal = Self::invalid(error.to_string());
         if error.place.line > 0 {
@@ -37,34 +37,34 @@ impl From<SpecError> for Refusal {
 }
 
 /// An answer of the control plane that does not belong to the command: a defect.
-pub(crate) fn unexpected(reply: &Reply) -> Refusal {
-    Refusal::new(
+pub(crate) fn unexpected(reply: &Reply) -> ApiError {
+    ApiError::new(
         Reason::Internal,
         format!("unexpected reply from the control plane: {reply:?}"),
     )
 }
 
-async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
-    let (key, origin, sight) = (ask.key.clone(), ask.origin(), ask.sight());
-    let fit = ask.query.given("fit");
-    let may_run_plain = app.control.read(|s| ask.may_run_plain(s)).await;
-    let Ask {
+async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered<JobId> {
+    let (key, origin, visibility) = (request.key.clone(), request.origin(), request.visibility());
+    let fit = request.query.given("fit");
+    let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
+    let ApiRequest {
         body,
         room,
         effect,
         digest_of_bytes,
         ..
-    } = ask;
+    } = request;
     // Large ones go one at a time, from here until they are in the state or refused.
     let _turn = match body.len() > SMALL {
         true => Some(app.reader.lock().await),
         false => None,
     };
-    let mut submission = crate::resubmit::read(app, &sight, kind, body).await?;
+    let mut submission = crate::resubmit::read(app, &visibility, kind, body).await?;
     drop(room);
-    put_into(&sight, &mut submission.spec.namespace)?;
+    put_into(&visibility, &mut submission.spec.namespace)?;
     let namespace = submission.spec.namespace.as_str();
-    let there = |s: &State| s.find_namespace(namespace, &sight).map(drop);
+    let there = |s: &State| s.find_namespace(namespace, &visibility).map(drop);
     app.control.read(there).await?;
     refuse_without_memory(app).await?;
     let key = match key {
@@ -117,11 +117,14 @@ async fn submit(app: &Arc<App>, ask: Ask, kind: WireKind) -> Answered<JobId> {
 }
 
 /// Takes the namespace of the query.
-fn put_into(sight: &prism_state::Sight, namespace: &mut prism_types::Name) -> Answered<()> {
-    match &sight.within {
+fn put_into(
+    visibility: &prism_state::Visibility,
+    namespace: &mut prism_types::Name,
+) -> Answered<()> {
+    match &visibility.within {
         Some(said) if namespace.as_str() == "default" => namespace.clone_from(said),
         Some(said) if said != namespace => {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "the query specifies namespace {said}, but the body specifies {namespace}"
             ))
             .detail("field", "namespace"));
@@ -149,7 +152,7 @@ async fn refuse_without_memory(app: &App) -> Answered<()> {
     let why = format!(
         "jobs and their results use {taken} MiB of the server's {memory} MiB of memory; running work continues. Check usage with prismctl namespace ls, then remove jobs (prismctl job rm) or shorten retention (prismctl namespace set --keep)"
     );
-    Err(Refusal::new(Reason::Pressure, why).retryable())
+    Err(ApiError::new(Reason::Pressure, why).retryable())
 }
 
 /// Reads a body: a small one at once, a large one off the threads that serve everyone. The body itself is gone before its files are put in their places.
@@ -159,7 +162,7 @@ pub(crate) async fn read(kind: WireKind, body: Bytes) -> Answered<prism_spec::Su
     }
     let parsed = tokio::task::spawn_blocking(move || parse_wire(kind, body));
     Ok(parsed.await.map_err(|e| {
-        Refusal::new(
+        ApiError::new(
             Reason::Internal,
             format!("the submission could not be read: {e}; nothing was changed"),
         )
@@ -173,47 +176,47 @@ fn seed(entropy: u128) -> u64 {
     low ^ high.rotate_left(32)
 }
 
-pub(crate) async fn job(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = submit(app, ask, WireKind::Job).await?;
+pub(crate) async fn job(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let id = submit(app, request, WireKind::Job).await?;
     jobs::by_id(app, id).await
 }
 
-pub(crate) async fn sweep(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = submit(app, ask, WireKind::Sweep).await?;
+pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let id = submit(app, request, WireKind::Sweep).await?;
     sweeps::by_id(app, id).await
 }
 
-pub(crate) async fn sandbox(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
+pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     let first =
-        |s: &State| prism_state::answered(s, ask.key.as_ref()?, app.control.now()).transpose();
+        |s: &State| prism_state::answered(s, request.key.as_ref()?, app.control.now()).transpose();
     let reply = match app.control.read(first).await {
         Some(reply) => reply?,
-        None => create_sandbox(app, &ask).await?,
+        None => create_sandbox(app, &request).await?,
     };
     let Reply::SandboxCreated { id } = reply else {
         return Err(unexpected(&reply));
     };
-    if ask.query.given("wait") != Some(false) {
+    if request.query.given("wait") != Some(false) {
         settled(app, id).await;
     }
     sandboxes::by_id(app, id).await
 }
 
-async fn create_sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Reply> {
-    let body: &[u8] = if ask.body.is_empty() {
+async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply> {
+    let body: &[u8] = if request.body.is_empty() {
         b"{}"
     } else {
-        &ask.body
+        &request.body
     };
     let mut spec = parse_sandbox_wire(body)?;
-    let sight = ask.sight();
-    put_into(&sight, &mut spec.namespace)?;
+    let visibility = request.visibility();
+    put_into(&visibility, &mut spec.namespace)?;
     let quota = |s: &State| {
-        s.find_namespace(spec.namespace.as_str(), &sight)
+        s.find_namespace(spec.namespace.as_str(), &visibility)
             .map(|n| n.quota)
     };
     let quota = app.control.read(quota).await?;
-    let (node, size) = crate::snapshots::resolve(app, ask, &mut spec).await?;
+    let (node, size) = crate::snapshots::resolve(app, request, &mut spec).await?;
     if let Some(all) = quota.disk.filter(|_| spec.resources.disk.0 == 0) {
         // It has its files on disk all the same, and they would not be counted.
         let part = all.0 / u64::from(quota.sandboxes.unwrap_or(DISK_PARTS).max(1)) / 2;
@@ -222,7 +225,7 @@ async fn create_sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Reply> {
     }
     let (ms, entropy) = app.control.mint();
     let id = SandboxId::new(ms, entropy);
-    if is_new(app, ask.key.as_ref()).await {
+    if is_new(app, request.key.as_ref()).await {
         let work = Work {
             noun: "sandbox",
             id: id.0,
@@ -232,16 +235,16 @@ async fn create_sandbox(app: &Arc<App>, ask: &Ask) -> Answered<Reply> {
             paths: &[],
             isolation: prism_spec::IsolationSpec::Sandbox,
             resources: spec.resources,
-            may_run_plain: app.control.read(|s| ask.may_run_plain(s)).await,
+            may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
         };
-        work.admit(app, ask.query.given("fit")).await?;
+        work.admit(app, request.query.given("fit")).await?;
     }
     let (attached, spec) = (spec.attached.clone(), Arc::new(spec));
     let command = match node {
         Some(node) => Command::CreateSandboxOn { id, spec, node },
         None => Command::CreateSandbox { id, spec },
     };
-    let answer = app.propose(ask, command).await;
+    let answer = app.propose(request, command).await;
     if let Err(refusal) = &answer {
         crate::admission::undo(app, &attached, refusal).await;
     }

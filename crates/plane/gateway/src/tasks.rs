@@ -12,10 +12,10 @@ use prism_store::{Key, KeyRange};
 use prism_types::{ExitStatus, JobId, MessageMarker, TaskState, signal_text, telling_with};
 use serde_json::Value;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list::{cursor, limit, page};
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, jobs};
 
 /// Values that are read from the store at once.
@@ -318,17 +318,17 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
 }
 
 /// `GET /jobs/{id}/tasks`
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let text = ask.param("id")?;
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let text = request.param("id")?;
     let (id, spec, total) = app
         .control
         .read(|s| {
-            let job = s.find_job(text, &ask.sight())?;
-            Ok::<_, Refusal>((job.id(), job.spec().clone(), job.record().tasks))
+            let job = s.find_job(text, &request.visibility())?;
+            Ok::<_, ApiError>((job.id(), job.spec().clone(), job.record().tasks))
         })
         .await?;
-    let limit = limit(ask)?;
-    let after: Option<u32> = cursor(ask, "t")?;
+    let limit = limit(request)?;
+    let after: Option<u32> = cursor(request, "t")?;
     let mut from = after.map_or(0, |index| index.saturating_add(1));
     let mut views: Vec<(u32, String)> = Vec::new();
     let mut left = PAGE_BYTES;
@@ -337,7 +337,7 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
         let rows = rows(app, id, from, usize::try_from(end - from).unwrap_or(0)).await;
         let picked: Vec<_> = rows
             .into_iter()
-            .filter(|row| ask.query.takes_state(row.task.state.as_str()))
+            .filter(|row| request.query.takes_state(row.task.state.as_str()))
             .take(limit + 1 - views.len())
             .collect();
         let mut records = if picked.iter().any(|row| row.task.state.is_final()) {

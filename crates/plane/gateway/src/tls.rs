@@ -14,7 +14,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::metrics::Metrics;
-use crate::patient::{Patience, Patient};
+use crate::write_timeout::{Patience, WriteTimeoutStream};
 
 /// How the API shows itself; asked for each connection, for certificates are renewed.
 pub type Face = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
@@ -27,8 +27,8 @@ const RECORD: u8 = 22;
 const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
 
 /// A connection whose other end is known as far as it has shown itself.
-pub(crate) struct Shaken {
-    pub(crate) stream: TlsStream<Patient>,
+pub(crate) struct TlsConnection {
+    pub(crate) stream: TlsStream<WriteTimeoutStream>,
     /// The certificate of the client, if it has shown one.
     pub(crate) client: Option<Arc<Shown>>,
 }
@@ -39,7 +39,7 @@ pub(crate) async fn shake(
     from: SocketAddr,
     face: &Face,
     (metrics, patience): (&Metrics, Patience),
-) -> Option<Shaken> {
+) -> Option<TlsConnection> {
     let shaken = tokio::time::timeout(HANDSHAKE, shaken(stream, face, patience));
     let why = match shaken.await {
         Ok(Ok(shaken)) => return Some(shaken),
@@ -78,7 +78,11 @@ impl From<io::Error> for Turned {
     }
 }
 
-async fn shaken(mut stream: TcpStream, face: &Face, patience: Patience) -> Result<Shaken, Turned> {
+async fn shaken(
+    mut stream: TcpStream,
+    face: &Face,
+    patience: Patience,
+) -> Result<TlsConnection, Turned> {
     let mut first = [0];
     match stream.peek(&mut first).await? {
         0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
@@ -89,11 +93,11 @@ async fn shaken(mut stream: TcpStream, face: &Face, patience: Patience) -> Resul
         }
         _ => return Err(Turned::Strange),
     }
-    let stream = Patient::new(stream, patience);
+    let stream = WriteTimeoutStream::new(stream, patience);
     let stream = TlsAcceptor::from(face()).accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates();
     let client = shown.map(Shown::of).transpose().map_err(io::Error::other)?;
-    Ok(Shaken {
+    Ok(TlsConnection {
         stream,
         client: client.map(Arc::new),
     })

@@ -9,10 +9,10 @@ use prism_api::{TokenCreate, TokenCreated, TokenView};
 use prism_state::{Command, Reply, State, TokenRecord};
 use prism_types::{Reason, Scope, TokenId, parse_duration};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list::{cursor, limit, page};
-use crate::refuse::{Answered, Refusal};
 use crate::submit::unexpected;
 use crate::{answer, auth};
 
@@ -51,7 +51,7 @@ pub(crate) fn limit_of<T: Ord + Clone>(
         .as_ref()
         .is_some_and(|s| s.is_empty() || s.len() > LISTED_MAX)
     {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "{field} must have 1 to {LISTED_MAX} entries; omit it for no limit"
         ))
         .detail("field", field));
@@ -68,8 +68,8 @@ fn scope_of(body: &TokenCreate) -> Answered<Scope> {
 }
 
 /// Whether a token is there for whoever asks: one that they could have made.
-fn there(ask: &Ask, record: &TokenRecord) -> bool {
-    let caller = ask.caller.as_ref();
+fn there(request: &ApiRequest, record: &TokenRecord) -> bool {
+    let caller = request.caller.as_ref();
     caller.is_none_or(|caller| caller.scope.covers(&record.scope))
 }
 
@@ -77,7 +77,7 @@ fn there(ask: &Ask, record: &TokenRecord) -> bool {
 pub(crate) fn check_name(name: &str) -> Answered<()> {
     let fits = (1..=NAME_MAX).contains(&name.chars().count());
     if !fits || name.chars().any(char::is_control) {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "name must be 1 to {NAME_MAX} characters without control characters"
         ))
         .detail("field", "name"));
@@ -85,21 +85,21 @@ pub(crate) fn check_name(name: &str) -> Answered<()> {
     Ok(())
 }
 
-pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let body: TokenCreate = ask.json()?;
+pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let body: TokenCreate = request.json()?;
     check_name(&body.name)?;
     let scope = scope_of(&body)?;
     let length = body.expires_in.as_deref().map(parse_duration).transpose();
-    let length = length.map_err(|why| Refusal::invalid(why).detail("field", "expires_in"))?;
+    let length = length.map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     if length.is_some_and(|length| length.0 == 0) {
         return Err(
-            Refusal::invalid("expires_in must be greater than zero").detail("field", "expires_in")
+            ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
         );
     }
     let expires = length.map(|length| app.control.now().after(length));
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|e| {
-        Refusal::new(
+        ApiError::new(
             Reason::Internal,
             format!("cannot get random bytes from the operating system: {e}"),
         )
@@ -112,12 +112,12 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         name: body.name.clone(),
         role: auth::state_role(body.role),
         scope: Box::new(scope),
-        by: ask.caller.as_ref().map(|caller| caller.token),
+        by: request.caller.as_ref().map(|caller| caller.token),
         hash: token.hash,
         expires,
         plain: body.allow_plain == Some(true),
     };
-    let id = match app.propose(&ask, command).await? {
+    let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
     };
@@ -135,14 +135,14 @@ pub(crate) async fn create(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
     })
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let limit = limit(ask)?;
-    let after: Option<TokenId> = cursor(ask, "k")?;
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let limit = limit(request)?;
+    let after: Option<TokenId> = cursor(request, "k")?;
     let items = app
         .control
         .read(|s| {
             s.tokens()
-                .filter(|t| after.is_none_or(|id| t.id > id) && there(ask, t))
+                .filter(|t| after.is_none_or(|id| t.id > id) && there(request, t))
                 .take(limit + 1)
                 .map(|t| view(s, t))
                 .collect()
@@ -151,18 +151,18 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     answer::json(&page(items, limit, "k", |t: &TokenView| t.id.to_string()))
 }
 
-pub(crate) async fn revoke(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let text = prism_api::without_secret(ask.param("id")?);
+pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let text = prism_api::without_secret(request.param("id")?);
     let id: TokenId = text
         .parse()
-        .map_err(|e| Refusal::not_found(format!("there is no token {text:?}: {e}")))?;
-    let hidden = |s: &State| s.token(id).is_some_and(|t| !there(&ask, t));
+        .map_err(|e| ApiError::not_found(format!("there is no token {text:?}: {e}")))?;
+    let hidden = |s: &State| s.token(id).is_some_and(|t| !there(&request, t));
     if app.control.read(hidden).await {
-        return Err(Refusal::not_found(format!("there is no token {id}")));
+        return Err(ApiError::not_found(format!("there is no token {id}")));
     }
     // All tokens come from a server's own one, and careful people revoke that once they have theirs.
     let is_root = |s: &State| s.token(id).is_some_and(|t| s.is_root_token(t));
-    let keeps_made = match ask.query.text("made") {
+    let keeps_made = match request.query.text("made") {
         Some(what) => what == "keep",
         None => app.control.read(is_root).await,
     };
@@ -170,6 +170,6 @@ pub(crate) async fn revoke(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>>
         true => Command::RevokeToken { id },
         false => Command::RevokeWithMade { id },
     };
-    app.propose(&ask, command).await?;
+    app.propose(&request, command).await?;
     Ok(answer::nothing())
 }

@@ -9,9 +9,9 @@ use prism_spec::{Attachments, NamedVolume};
 use prism_state::{State, Subject};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, offer};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, list};
 
 /// How long a node may take to tell of a change.
@@ -38,8 +38,8 @@ pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
         .map(|(_, node, size)| (node, size))
 }
 
-fn away() -> Refusal {
-    Refusal::new(
+fn away() -> ApiError {
+    ApiError::new(
         Reason::Lost,
         "the volume's node is not responding; try again when it reconnects: prismctl node ls",
     )
@@ -97,7 +97,7 @@ pub(crate) fn place(
     if own.len() >= VOLUMES_MAX
         || quota.is_some_and(|quota| own.iter().sum::<u64>().saturating_add(more) > quota.0)
     {
-        return Err(Refusal::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "volumes: limit reached: namespace {namespace} has {} of at most {VOLUMES_MAX} volumes, totalling {}{}; list them with prismctl volume ls, and remove some with `volume rm`, or with `job rm` on the job that owns them",
             own.len(),
             Bytes(own.iter().sum()),
@@ -120,14 +120,14 @@ pub(crate) fn place(
         })
         .max();
     match best {
-        Some((false, ..)) if among.len() > 1 => Err(Refusal::new(
+        Some((false, ..)) if among.len() > 1 => Err(ApiError::new(
             Reason::WrongState,
             "volumes: all eligible nodes with enough free disk are cordoned or drained; try again after prismctl node uncordon",
         )
         .retryable()),
         Some((_, true, _, id)) => Ok(id),
         Some(_) => Err(away()),
-        None => Err(Refusal::invalid(format!(
+        None => Err(ApiError::invalid(format!(
             "volumes: no eligible node has {} of disk free",
             Bytes(more)
         ))),
@@ -163,10 +163,13 @@ fn views(state: &State) -> Vec<(String, VolumeView)> {
     all
 }
 
-pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
     let is_meant = |name: &String| {
-        name.parse().is_ok_and(|name| ask.sees(&name))
-            && ask.query.text("namespace").is_none_or(|only| only == name)
+        name.parse().is_ok_and(|name| request.sees(&name))
+            && request
+                .query
+                .text("namespace")
+                .is_none_or(|only| only == name)
     };
     let (all, usage) = (
         app.control.read(views).await,
@@ -194,15 +197,16 @@ pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         )
     };
     all.sort_by_key(key);
-    answer::json(&list::slice(ask, all, "v", key)?)
+    answer::json(&list::slice(request, all, "v", key)?)
 }
 
-async fn named(app: &App, ask: &Ask) -> Answered<(Name, String)> {
+async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, String)> {
     let (namespace, name) = (
-        app.namespace(ask).await?,
-        ask.param("name")?
+        app.namespace(request).await?,
+        request
+            .param("name")?
             .parse::<Name>()
-            .map_err(|e| Refusal::invalid(e.to_string()))?,
+            .map_err(|e| ApiError::invalid(e.to_string()))?,
     );
     let key = NamedVolume::key(&namespace, &name, None);
     Ok((namespace, key))
@@ -219,7 +223,7 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
                 .any(|node| node.record().labels.contains_key(&offer::volume(&name)))
     };
     match app.control.read(hides).await {
-        true => Err(Refusal::new(
+        true => Err(ApiError::new(
             Reason::Conflict,
             format!("volumes: a node already offers a directory as {name}; choose another name"),
         )),
@@ -227,8 +231,8 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
     }
 }
 
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, key) = named(app, ask).await?;
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, key) = named(app, request).await?;
     let found = app
         .control
         .read(views)
@@ -236,7 +240,7 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .into_iter()
         .find(|(own, _)| *own == key);
     let (_, view) = found.ok_or_else(|| {
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "namespace {namespace} has no such persistent volume"
         ))
     })?;
@@ -250,12 +254,18 @@ pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     })
 }
 
-pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
     let ((namespace, key), body) = (
-        named(app, ask).await?,
-        ask.json_without::<VolumeCreate>(&["name", "namespace", "owner", "used", "read_only"])?,
+        named(app, request).await?,
+        request.json_without::<VolumeCreate>(&[
+            "name",
+            "namespace",
+            "owner",
+            "used",
+            "read_only",
+        ])?,
     );
-    check(ask, &namespace, &body)?;
+    check(request, &namespace, &body)?;
     let _turn = app.volumes.lock().await;
     let mut among: Vec<NodeId> = app
         .control
@@ -282,7 +292,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
                 "the volume is on node {} and stays there until the node or the volume is removed",
                 node.record().name
             );
-            return Err(Refusal::new(Reason::Conflict, why));
+            return Err(ApiError::new(Reason::Conflict, why));
         }
         place(
             s,
@@ -295,7 +305,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     };
     refuse_offered(app, &key).await?;
     let node = app.control.read(choose).await?;
-    app.on_node(ask, Subject::Namespace(namespace), async {
+    app.on_node(request, Subject::Namespace(namespace), async {
         change(app, node, &key, Some(body.size))
             .await
             .map_err(|e| e.rejection)
@@ -311,8 +321,8 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     )
 }
 
-pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, key) = named(app, ask).await?;
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, key) = named(app, request).await?;
     let _turn = app.volumes.lock().await;
     let uses = |attached: &Attachments| {
         attached
@@ -330,16 +340,16 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
         match job.or(sandbox) {
-            Some(user) => Err(Refusal::new(Reason::Conflict, format!("the volume is in use by {user}"))),
+            Some(user) => Err(ApiError::new(Reason::Conflict, format!("the volume is in use by {user}"))),
             None => find(s, &key).ok_or_else(|| {
-                Refusal::not_found(format!(
+                ApiError::not_found(format!(
                     "namespace {namespace} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner"
                 ))
             }),
         }
     };
     let (node, _) = app.control.read(unused).await?;
-    app.on_node(ask, Subject::Namespace(namespace), async {
+    app.on_node(request, Subject::Namespace(namespace), async {
         change(app, node, &key, None).await.map_err(|e| e.rejection)
     })
     .await?;
@@ -347,19 +357,19 @@ pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
 }
 
 /// Refuses what cannot be set as it was sent.
-fn check(ask: &Ask, namespace: &Name, body: &VolumeCreate) -> Answered<()> {
-    let sent: serde_json::Value = ask.json()?;
+fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> Answered<()> {
+    let sent: serde_json::Value = request.json()?;
     if sent["read_only"] == true
         || sent["namespace"]
             .as_str()
             .is_some_and(|said| said != namespace.as_str())
     {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "only size and node can be set here: pass the namespace as ?namespace=, and set read_only in the job or sandbox that mounts the volume",
         ));
     }
     if body.size < Bytes::mib(1) {
-        return Err(Refusal::invalid(
+        return Err(ApiError::invalid(
             "size: expected at least 1Mi; a number without a unit is bytes",
         ));
     }

@@ -13,10 +13,10 @@ use prism_api::Op;
 use prism_types::{JobId, Reason};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::auth::{self, Caller};
-use crate::refuse::{Answered, Refusal};
 
 /// A body that breaks off when something is over.
 struct Watched {
@@ -38,10 +38,15 @@ pub(crate) fn while_good(
 }
 
 /// A place for a request that follows something, to be held as long as its answer.
-pub(crate) fn place(app: &App, ask: &Ask) -> Answered<Option<OwnedSemaphorePermit>> {
-    let waits = !ask.route.changes() && ask.query.text("wait").is_some()
-        || ask.route.op == Op::EventList && crate::events::follows(ask);
-    if !waits && ask.query.text("follow").is_none_or(|text| text == "false") {
+pub(crate) fn place(app: &App, request: &ApiRequest) -> Answered<Option<OwnedSemaphorePermit>> {
+    let waits = !request.route.changes() && request.query.text("wait").is_some()
+        || request.route.op == Op::EventList && crate::events::follows(request);
+    if !waits
+        && request
+            .query
+            .text("follow")
+            .is_none_or(|text| text == "false")
+    {
         return Ok(None);
     }
     app.followers
@@ -50,13 +55,18 @@ pub(crate) fn place(app: &App, ask: &Ask) -> Answered<Option<OwnedSemaphorePermi
         .map(Some)
         .map_err(|_| {
             let why = "too many clients are following events or output; close some streams, or raise the server's limit on open files";
-            Refusal::new(Reason::Overloaded, why).retryable()
+            ApiError::new(Reason::Overloaded, why).retryable()
         })
 }
 
 /// Waits until a job is over, for so long at most, and no longer than this server serves.
-pub(crate) async fn job_end(app: &Arc<App>, ask: &Ask, id: JobId, limit: Duration) -> Answered<()> {
-    until(app, ask, (id.0, limit), |s| {
+pub(crate) async fn job_end(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    id: JobId,
+    limit: Duration,
+) -> Answered<()> {
+    until(app, request, (id.0, limit), |s| {
         s.job(id).is_none_or(|job| job.record().state.is_final())
     })
     .await
@@ -65,7 +75,7 @@ pub(crate) async fn job_end(app: &Arc<App>, ask: &Ask, id: JobId, limit: Duratio
 /// The same for anything that may come to hold of a job or sandbox.
 pub(crate) async fn until(
     app: &Arc<App>,
-    ask: &Ask,
+    request: &ApiRequest,
     (id, limit): (prism_types::Id, Duration),
     holds: impl Fn(&prism_state::State) -> bool,
 ) -> Answered<()> {
@@ -80,13 +90,13 @@ pub(crate) async fn until(
         }
     };
     let token_ends = async {
-        over(app.clone(), ask.caller.clone()?).await;
+        over(app.clone(), request.caller.clone()?).await;
         Some(())
     };
     tokio::select! {
         _ = tokio::time::timeout(limit, ended) => Ok(()),
         () = app.stop.cancelled() => Ok(()),
-        Some(()) = token_ends => Err(Refusal::new(
+        Some(()) = token_ends => Err(ApiError::new(
             Reason::Unauthenticated,
             "the token expired or was revoked while this request was waiting",
         )),

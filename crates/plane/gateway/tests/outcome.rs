@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use harness::{Answer, Request, Server, bare, config, http};
 use prism_api::Role;
-use prism_control::{Seat, Seats};
-use prism_gateway::{Gateway, Ground, Pipe, Reach, serve};
+use prism_control::{LeaderState, Seats};
+use prism_gateway::{Gateway, GatewayDeps, Pipe, Reach, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -16,12 +16,12 @@ async fn follower(of: &Server, seats: Seats, reach: Option<Reach>) -> SocketAddr
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let store = of.control.store().clone();
-    let ground = Ground {
+    let deps = GatewayDeps {
         seats,
         store,
         reach,
     };
-    let gateway = Gateway::new(address, ground, config(), of.stop.clone());
+    let gateway = Gateway::new(address, deps, config(), of.stop.clone());
     tokio::spawn(serve(listener, gateway));
     address
 }
@@ -36,10 +36,12 @@ fn by_tcp() -> Reach {
 }
 
 /// Asks a follower. The leader's answer is lost, and `next` leads from then on.
-async fn lose_answer(leader: &Server, request: Request, next: Seat) -> Answer {
+async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> Answer {
     let (seat, seats) = Seats::new();
     let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    seat.send_replace(Seat::There(between.local_addr().unwrap().to_string()));
+    seat.send_replace(LeaderState::There(
+        between.local_addr().unwrap().to_string(),
+    ));
     let address = follower(leader, seats, Some(by_tcp())).await;
     let token = leader.token(Role::Admin).await;
     let lose = async {
@@ -56,7 +58,7 @@ async fn lose_answer(leader: &Server, request: Request, next: Seat) -> Answer {
 }
 
 /// The same of a change that the leader makes.
-async fn change_unanswered(leader: &Server, next: Seat) -> Answer {
+async fn change_unanswered(leader: &Server, next: LeaderState) -> Answer {
     let (path, token) = ("/api/v1/namespaces/lab", leader.token(Role::Viewer).await);
     let answer = lose_answer(leader, Request::put(path, "{}"), next).await;
     leader.ask(Request::get(path).token(&token)).await.ok();
@@ -74,7 +76,7 @@ fn is_in_doubt(answer: &Answer) {
 #[tokio::test]
 async fn the_next_leader_gives_the_answer_that_was_lost() {
     let leader = bare(config()).await;
-    let next = Seat::There(leader.address.to_string());
+    let next = LeaderState::There(leader.address.to_string());
     assert_eq!(
         change_unanswered(&leader, next).await.ok().json()["name"],
         "lab"
@@ -84,7 +86,7 @@ async fn the_next_leader_gives_the_answer_that_was_lost() {
 #[tokio::test]
 async fn a_follower_that_has_become_the_leader_gives_the_answer_that_was_lost() {
     let leader = bare(config()).await;
-    let next = Seat::Here(leader.control.clone());
+    let next = LeaderState::Here(leader.control.clone());
     assert_eq!(
         change_unanswered(&leader, next).await.ok().json()["name"],
         "lab"
@@ -97,9 +99,9 @@ async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
     let other = bare(config()).await;
     let refuses = follower(&other, Seats::new().1, None).await;
     tokio::join!(
-        after(Seat::Nowhere),
-        after(Seat::There("unreachable".to_owned())),
-        after(Seat::There(refuses.to_string())),
+        after(LeaderState::Nowhere),
+        after(LeaderState::There("unreachable".to_owned())),
+        after(LeaderState::There(refuses.to_string())),
     );
 }
 
@@ -107,7 +109,7 @@ async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
 async fn a_request_that_reached_no_leader_was_not_applied() {
     let server = bare(config()).await;
     let (seat, seats) = Seats::new();
-    seat.send_replace(Seat::There("unreachable".to_owned()));
+    seat.send_replace(LeaderState::There("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let put = Request::put("/api/v1/namespaces/lab", "{}").header("idempotency-key", "k");
     assert_eq!(
@@ -120,7 +122,7 @@ async fn a_request_that_reached_no_leader_was_not_applied() {
 async fn a_body_that_breaks_off_is_not_handed_on() {
     let server = bare(config()).await;
     let (seat, seats) = Seats::new();
-    seat.send_replace(Seat::There("unreachable".to_owned()));
+    seat.send_replace(LeaderState::There("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let whole = Request::put("/api/v1/namespaces/lab", r#"{"instances": 3}"#).bytes();
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -135,6 +137,11 @@ async fn a_body_that_breaks_off_is_not_handed_on() {
 async fn input_is_not_sent_to_the_next_leader_too() {
     let leader = bare(config()).await;
     let input = Request::post("/api/v1/sandboxes/box/execs/e/input", "one line");
-    let answer = lose_answer(&leader, input, Seat::There(leader.address.to_string())).await;
+    let answer = lose_answer(
+        &leader,
+        input,
+        LeaderState::There(leader.address.to_string()),
+    )
+    .await;
     answer.error_with(504, "unknown");
 }

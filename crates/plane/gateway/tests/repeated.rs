@@ -6,7 +6,7 @@ use crate::harness;
 use harness::{Answer, Request, Server, bare, config};
 use prism_api::Role;
 use prism_state::{
-    Command, Join, JoinTokenRecord, MemberRole, NodeFacts, Registration, Sight, State,
+    Command, Join, JoinTokenRecord, MemberRole, NodeFacts, Registration, State, Visibility,
 };
 use prism_types::{Millis, NodeId, Resources, TimeMs, TokenId};
 use serde_json::json;
@@ -39,7 +39,7 @@ async fn a_put_that_a_delete_overtook_says_that_it_was_applied() {
             .contains("has since removed it"),
         "{why}"
     );
-    let there = |s: &State| s.find_namespace("team", &Sight::everything()).is_ok();
+    let there = |s: &State| s.find_namespace("team", &Visibility::everything()).is_ok();
     assert!(!server.control.read(there).await, "it was not put anew");
     send(&server, &token, "DELETE", path, "delete").await.ok();
     let other = send(&server, &token, "DELETE", path, "other").await;
@@ -119,7 +119,7 @@ async fn a_node_that_is_removed_twice_under_one_key_is_removed_once() {
     }
     // It is let in again, and a repetition that comes late leaves it alone.
     let allow = Command::Allow {
-        whom: prism_state::Whom::Node(NODE),
+        whom: prism_state::DenyTarget::Node(NODE),
     };
     server.control.propose(allow, None).await.unwrap();
     become_member(&server, 2).await;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use harness::{Answer, Request, config, http};
 use prism_control::{Control, open};
-use prism_gateway::{Face, Gateway, GatewayConfig, Ground, new_token, serve_tls};
+use prism_gateway::{Face, Gateway, GatewayConfig, GatewayDeps, new_token, serve_tls};
 use prism_pki::{
     Anchor, ClusterId, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Pin, Role, Root, Trust,
     accept_api, connect_api,
 };
-use prism_state::{Command, Whom};
+use prism_state::{Command, DenyTarget};
 use prism_store_kit::FakeStore;
 use prism_types::{Id, Millis, NodeId, Scope, TimeMs, TokenId};
 use rustls::ServerConfig;
@@ -95,12 +95,12 @@ async fn site(config: GatewayConfig) -> Site {
         Arc::new(accept_api(trust.clone(), (&key, &chain), noted).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let ground = Ground::alone(control.clone());
+    let deps = GatewayDeps::alone(control.clone());
     let config = GatewayConfig {
         tls: true,
         ..config
     };
-    let gateway = Gateway::new(address, ground, config, stop.clone());
+    let gateway = Gateway::new(address, deps, config, stop.clone());
     let face: Face = Arc::new(move || face.clone());
     tokio::spawn(serve_tls(listener, gateway, face));
     Site {
@@ -325,12 +325,12 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
         cases += 1;
     }
     // Revoked, denied by its fingerprint, and by its issuer: on the connection that is open already.
-    let print = |n: usize| Whom::Certificate(Fingerprint::of(&viewer.1[n]).0);
+    let print = |n: usize| DenyTarget::Certificate(Fingerprint::of(&viewer.1[n]).0);
     for whom in [
         print(0),
         print(1),
-        Whom::Node(node(SERVER)),
-        Whom::Node(NodeId(id(10).0)),
+        DenyTarget::Node(node(SERVER)),
+        DenyTarget::Node(NodeId(id(10).0)),
     ] {
         let why = "stolen".to_owned();
         assert_eq!(status(with(&viewer), list()).await, Some(200), "{whom}");
@@ -382,7 +382,7 @@ async fn a_stream_ends_when_its_certificate_is_denied() {
     let mut some = [0; 12];
     stream.read_exact(&mut some).await.unwrap();
     assert_eq!(&some, b"HTTP/1.1 200");
-    let whom = Whom::Certificate(Fingerprint::of(&chain[0]).0);
+    let whom = DenyTarget::Certificate(Fingerprint::of(&chain[0]).0);
     let why = "stolen".to_owned();
     s.control
         .propose(Command::Deny { whom, why }, None)

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prism_protocol::NodeService;
+use prism_protocol::NodeRpc;
 use prism_types::{Reason, Rejection};
 use serde::Serialize;
 use tokio::task::AbortHandle;
@@ -22,7 +22,7 @@ const CHUNK_MAX: u64 = 4 << 20;
 
 /// What is being carried out.
 pub(crate) struct Answers {
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
     lanes: Lanes,
     running: Arc<Running>,
 }
@@ -37,7 +37,7 @@ impl Running {
 }
 
 impl Answers {
-    pub(crate) fn new(service: Arc<dyn NodeService>, lanes: Lanes) -> Self {
+    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: Lanes) -> Self {
         Self {
             service,
             lanes,
@@ -109,7 +109,7 @@ fn bounded(max: u64) -> usize {
     usize::try_from(max.min(CHUNK_MAX)).unwrap_or(usize::MAX)
 }
 
-async fn carry_out(node: &dyn NodeService, request: Request) -> Vec<u8> {
+async fn carry_out(node: &dyn NodeRpc, request: Request) -> Vec<u8> {
     match request {
         Request::Exec(sandbox, exec) => encode(&node.exec(sandbox, exec).await),
         Request::ExecInfo(sandbox, exec, wait) => {

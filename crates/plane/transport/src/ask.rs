@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes as Blob;
 use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, LogOf,
-    NodeError, NodeService, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
+    NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
 };
 use prism_types::{Reason, Rejection, SandboxId};
 use serde::de::DeserializeOwned;
@@ -104,7 +104,7 @@ fn wide(length: usize) -> u64 {
     u64::try_from(length).unwrap_or(u64::MAX)
 }
 
-impl NodeService for RemoteNode {
+impl NodeRpc for RemoteNode {
     fn keeps_leases(&self) -> bool {
         self.version >= crate::versions::LEASES
     }

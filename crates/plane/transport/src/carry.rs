@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use prism_protocol::{ControlEnd, NodeService, WorkerEnd};
+use prism_protocol::{ControlEnd, NodeRpc, WorkerEnd};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep_until};
@@ -76,7 +76,7 @@ where
 }
 
 /// The worker's side: greets, then carries as [`carry_greeted`] does. For who does not ask what the other end knows.
-pub async fn carry_worker<S>(stream: S, end: ControlEnd, service: Arc<dyn NodeService>) -> WireError
+pub async fn carry_worker<S>(stream: S, end: ControlEnd, service: Arc<dyn NodeRpc>) -> WireError
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {
@@ -91,7 +91,7 @@ where
 pub async fn carry_greeted<S>(
     greeted: Greeted<S>,
     end: ControlEnd,
-    service: Arc<dyn NodeService>,
+    service: Arc<dyn NodeRpc>,
 ) -> WireError
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,

@@ -10,6 +10,7 @@ mod config;
 mod cpu_time;
 mod disk;
 mod facts;
+mod inode_placement;
 mod inputs;
 mod journal;
 mod launch;
@@ -29,7 +30,6 @@ mod sandboxes;
 mod scratch;
 mod service;
 mod session;
-mod spread;
 mod staging;
 mod version_files;
 

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard};
 use prism_runtime::HostFiles;
 use rustix::process::{getegid, geteuid};
 
-use crate::spread::each_apart;
+use crate::inode_placement::each_apart;
 
 /// Makes a directory in which all that is made has this account's group. A shared folder, or a pod's volume, hands down another, which a
 /// sandbox has no number for.

@@ -9,7 +9,7 @@ use bytes::Bytes as Blob;
 
 use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind,
-    LogOf, NodeError, NodeService, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
+    LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
 use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError};
 use prism_types::{Millis, Reason, Rejection, RunId, SandboxId};
@@ -275,7 +275,7 @@ fn launch_exec(
 
 type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
 
-impl NodeService for Service {
+impl NodeRpc for Service {
     fn exec(&self, sandbox: SandboxId, exec: ExecRequest) -> Answer<'_, ExecInfo> {
         Box::pin(self.start_exec(sandbox, exec))
     }

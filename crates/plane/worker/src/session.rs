@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use prism_faults::point;
 use prism_protocol::resume::Told;
-use prism_protocol::{BoxFuture, NodeService, ToWorker, WorkerEnd};
+use prism_protocol::{BoxFuture, NodeRpc, ToWorker, WorkerEnd};
 use prism_runtime::{EventSink, HostFiles, Observed, RunEvent, Runtime, RuntimeError};
 use prism_spec::JobSpec;
 use prism_types::{JobId, RunId, TaskRef, TimeMs};
@@ -16,11 +16,11 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::facts::{self, Meter};
+use crate::inode_placement::each_apart;
 use crate::lease::{Lease, boot_now};
 use crate::queue::Queue;
 use crate::sandboxes::Table;
 use crate::scratch::Spares;
-use crate::spread::each_apart;
 use crate::{Config, PlainInstead, retention, service, staging};
 
 mod events;
@@ -285,7 +285,7 @@ impl Worker {
     }
 
     /// What answers the gateway about this node.
-    pub fn service(&self) -> Arc<dyn NodeService> {
+    pub fn service(&self) -> Arc<dyn NodeRpc> {
         Arc::new(service::Service::new(self.shared.clone()))
     }
 

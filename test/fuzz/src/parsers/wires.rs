@@ -10,7 +10,7 @@ use prism_gossip::protocol::{Boot, Engine, Sealer, Setup, Timing, open};
 use prism_gossip::{GossipKey, KeyRing, Tags, Who};
 use prism_pki::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
 use prism_protocol::resume::{Difference, Holdings, Told};
-use prism_protocol::{Hello, Holding, NodeService, Readings, Resume, ToControl, ToWorker, pair};
+use prism_protocol::{Hello, Holding, NodeRpc, Readings, Resume, ToControl, ToWorker, pair};
 use prism_transport::{carry_control, carry_worker};
 use prism_types::{Id, JobId, NodeId, SandboxId, TimeMs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -189,7 +189,7 @@ fn calls() -> Vec<Vec<u8>> {
 }
 
 /// A node that refuses every call, for its own connection is over.
-async fn nobody() -> Option<Arc<dyn NodeService>> {
+async fn nobody() -> Option<Arc<dyn NodeRpc>> {
     let (here, mut there) = duplex(64);
     let (_control, worker) = pair();
     there.write_all(GREETING).await.ok()?;

@@ -9,7 +9,9 @@ use prism_types::{JobState, NodeId, Reason, SandboxId, SandboxState, TaskState};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
-use crate::{Action, Change, Node, Placement, Plan, Reply, SandboxRecord, Subject, lacks, misfit};
+use crate::{
+    Action, Change, Node, Placement, Plan, Reply, SandboxRecord, Subject, infeasible_reason, lacks,
+};
 
 /// Most tasks that one node holds.
 const NODE_TASKS_MAX: u32 = 1_000_000;
@@ -51,7 +53,7 @@ fn place(d: &mut Draft<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) ->
         return 0;
     };
     let (spec, each) = (&job.job.spec, job.each());
-    if misfit(&node.record, spec).is_some() {
+    if infeasible_reason(&node.record, spec).is_some() {
         return 0;
     }
     let before = job.lanes_on(no);

@@ -11,7 +11,7 @@ use super::{remove, token};
 use crate::history::ADMINISTRATION_AGE;
 use crate::retention::{Footprint, Footprints};
 use crate::{Change, Expiry, Job, NamespaceRecord, Reply, Retention, RetentionRecord};
-use crate::{RemovedRecord, Sight, State, Subject};
+use crate::{RemovedRecord, State, Subject, Visibility};
 
 /// So long a job stays in any case, for those who have waited for its end.
 const LEAST: Millis = Millis(5_000);
@@ -43,7 +43,7 @@ pub(super) fn set_default(d: &mut Draft<'_>, said: Retention) -> Reply {
 pub(super) fn set(d: &mut Draft<'_>, name: &Name, rule: Retention) -> Result<Reply, Rejection> {
     let old = d
         .state
-        .find_namespace(name.as_str(), &Sight::everything())?;
+        .find_namespace(name.as_str(), &Visibility::everything())?;
     if old.retention != rule {
         let (new, before) = (words(rule), words(old.retention));
         let message = format!("retention in namespace {name} changed: {new}; previously: {before}");

@@ -5,8 +5,8 @@ use prism_types::{Millis, NodeId, Reason, Rejection, TokenId};
 
 use super::draft::Draft;
 use crate::{
-    Change, DeniedRecord, Join, JoinTokenRecord, MemberRecord, MemberRole, Reply, ServerRecord,
-    Subject, Whom,
+    Change, DeniedRecord, DenyTarget, Join, JoinTokenRecord, MemberRecord, MemberRole, Reply,
+    ServerRecord, Subject,
 };
 
 /// Most join tokens at once.
@@ -178,7 +178,7 @@ pub(super) fn move_server(
 
 pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
     let token = allowed(d, join)?;
-    if let Some(why) = d.state.denied.get(&Whom::Node(join.node)) {
+    if let Some(why) = d.state.denied.get(&DenyTarget::Node(join.node)) {
         return Err(forbidden(format!(
             "node {} is blocked: {}; unblock it with prismctl ca allow",
             join.node, why.why
@@ -347,10 +347,10 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
         // What it has signed stays good: others hold that. Itself it is known to have gone.
         return Ok(Reply::Ok);
     }
-    deny(d, Whom::Node(id), "it was removed from the cluster")
+    deny(d, DenyTarget::Node(id), "it was removed from the cluster")
 }
 
-pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Rejection> {
+pub(super) fn deny(d: &mut Draft<'_>, whom: DenyTarget, why: &str) -> Result<Reply, Rejection> {
     if why.is_empty() || why.len() > WHY_MAX {
         return Err(invalid(format!(
             "the reason for blocking must be 1 to {WHY_MAX} bytes long"
@@ -367,8 +367,8 @@ pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Re
     }
     if !known {
         let subject = match whom {
-            Whom::Node(id) => Subject::Node(id),
-            Whom::Certificate(_) => Subject::Cluster,
+            DenyTarget::Node(id) => Subject::Node(id),
+            DenyTarget::Certificate(_) => Subject::Cluster,
         };
         d.event(
             "member.denied",
@@ -385,14 +385,14 @@ pub(super) fn deny(d: &mut Draft<'_>, whom: Whom, why: &str) -> Result<Reply, Re
     Ok(Reply::Ok)
 }
 
-pub(super) fn allow(d: &mut Draft<'_>, whom: Whom) -> Result<Reply, Rejection> {
+pub(super) fn allow(d: &mut Draft<'_>, whom: DenyTarget) -> Result<Reply, Rejection> {
     if !d.state.denied.contains_key(&whom) {
         let message = format!("{whom} is not blocked");
         return Err(Rejection::new(Reason::NotFound, message));
     }
     let subject = match whom {
-        Whom::Node(id) => Subject::Node(id),
-        Whom::Certificate(_) => Subject::Cluster,
+        DenyTarget::Node(id) => Subject::Node(id),
+        DenyTarget::Certificate(_) => Subject::Cluster,
     };
     d.event(
         "member.allowed",

@@ -5,7 +5,7 @@ use prism_types::{Name, Reason, Rejection, Resources};
 
 use super::draft::Draft;
 use super::remove;
-use crate::{Change, NamespaceRecord, Quota, Reply, Sight, State, Subject, TokenRecord};
+use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, Visibility};
 
 /// Most namespaces.
 const NAMESPACES_MAX: usize = 1_000;
@@ -26,7 +26,7 @@ pub(super) fn put(
         }
         (None, Some(false)) => {
             d.state
-                .find_namespace(name.as_str(), &Sight::everything())?;
+                .find_namespace(name.as_str(), &Visibility::everything())?;
         }
         _ => {}
     }
@@ -81,7 +81,7 @@ fn is_named_by(token: &TokenRecord, name: &Name) -> bool {
 /// Whether nothing lives there, and nobody is let in by its name.
 fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
     d.state
-        .find_namespace(name.as_str(), &Sight::everything())?;
+        .find_namespace(name.as_str(), &Visibility::everything())?;
     if *name == crate::namespace::default_name() {
         return Err(Rejection::new(
             Reason::WrongState,
@@ -202,7 +202,7 @@ pub(super) fn admit<'a>(
     need: &Resources,
     tasks: u32,
 ) -> Result<&'a NamespaceRecord, Rejection> {
-    let namespace = state.find_namespace(name.as_str(), &Sight::everything())?;
+    let namespace = state.find_namespace(name.as_str(), &Visibility::everything())?;
     match namespace.quota.never(need, tasks) {
         None => Ok(namespace),
         Some(why) => Err(Rejection::new(

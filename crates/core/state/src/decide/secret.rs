@@ -3,7 +3,7 @@
 use prism_types::{Name, Reason, Rejection};
 
 use super::draft::Draft;
-use crate::{Change, Reply, SecretRecord, Sight, Subject};
+use crate::{Change, Reply, SecretRecord, Subject, Visibility};
 
 /// Most of one namespace.
 const SECRETS_MAX: usize = 1_000;
@@ -13,7 +13,7 @@ pub(super) fn set(d: &mut Draft<'_>, new: &SecretRecord) -> Result<Reply, Reject
         namespace, name, ..
     } = new;
     d.state
-        .find_namespace(namespace.as_str(), &Sight::everything())?;
+        .find_namespace(namespace.as_str(), &Visibility::everything())?;
     if d.state
         .secrets()
         .filter(|other| other.namespace == *namespace && other.name != *name)

@@ -9,7 +9,7 @@ use prism_types::{JobId, JobState, Reason, Rejection};
 use super::draft::Draft;
 use super::{best_of, group, settle};
 use crate::view::{files_of, not_found};
-use crate::{Change, Job, JobRecord, RemovedRecord, Reply, Sight, State, Subject, Submission};
+use crate::{Change, Job, JobRecord, RemovedRecord, Reply, State, Subject, Submission, Visibility};
 
 /// Most jobs that are not over.
 const UNFINISHED_MAX: u32 = 100_000;
@@ -222,7 +222,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<After, Rejection> {
         let mut group = state.jobs_in_group(&spec.namespace, text);
         if job.is_none() && group.next().is_none() {
             let known = state.job_names_in(&spec.namespace);
-            let removed = state.find_removed("job", text, &Sight::of(&spec.namespace));
+            let removed = state.find_removed("job", text, &Visibility::of(&spec.namespace));
             let unknown = || match state.removed_of_group(&spec.namespace, text) {
                 Some(last) => Rejection::new(
                     Reason::NotFound,

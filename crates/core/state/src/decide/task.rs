@@ -149,7 +149,7 @@ fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, detail: &st
     let mut able = state.nodes().filter(|node| {
         node.is_open()
             && spec.resources.fits(&node.record.capacity)
-            && crate::misfit(&node.record, spec).is_none()
+            && crate::infeasible_reason(&node.record, spec).is_none()
     });
     spec.volumes.iter().any(is_lacking)
         && u32::from(cell.losses) < JobSpec::LOSSES_MAX

@@ -6,7 +6,7 @@ use prism_spec::{Attachments, IsolationSpec, JobSpec, VolumeSpec};
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
 use super::draft::Draft;
-use crate::{Change, Reply, Role, Sight, Subject, TokenRecord};
+use crate::{Change, Reply, Role, Subject, TokenRecord, Visibility};
 
 /// Most tokens.
 const TOKENS_MAX: usize = 10_000;
@@ -27,7 +27,7 @@ pub(super) fn create(
     }
     for name in new.scope.namespaces.iter().flatten() {
         d.state
-            .find_namespace(name.as_str(), &Sight::everything())?;
+            .find_namespace(name.as_str(), &Visibility::everything())?;
     }
     let taken = d.state.tokens.contains_key(&new.id);
     if taken || d.state.index.token_by_hash.contains_key(&new.hash) {

@@ -3,7 +3,7 @@
 use prism_types::{Id, Name, Reason, Rejection};
 
 use super::draft::Draft;
-use crate::{Change, Reply, Sight, Subject, WebhookProgress, WebhookRecord};
+use crate::{Change, Reply, Subject, Visibility, WebhookProgress, WebhookRecord};
 
 /// Most of one namespace.
 const WEBHOOKS_MAX: usize = 20;
@@ -14,7 +14,7 @@ pub(super) fn set(d: &mut Draft<'_>, new: &WebhookRecord) -> Result<Reply, Rejec
         namespace, name, ..
     } = new;
     d.state
-        .find_namespace(namespace.as_str(), &Sight::everything())?;
+        .find_namespace(namespace.as_str(), &Visibility::everything())?;
     let mut record = new.clone();
     match d.state.webhook(namespace, name) {
         Some(old) => (record.id, record.progress) = (old.id, old.progress.clone()),

@@ -3,7 +3,7 @@
 use prism_types::{Id, JobState, Name, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{Sight, State};
+use crate::{State, Visibility};
 
 /// What it was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,14 +64,21 @@ impl RemovedRecord {
 
 impl State {
     /// A removed `job`, `sandbox` or `snapshot` by id, or the newest of a name.
-    pub fn find_removed(&self, noun: &str, text: &str, sight: &Sight) -> Option<&RemovedRecord> {
-        let is_one = |r: &&RemovedRecord| r.kind.noun() == noun && sight.sees(&r.namespace);
+    pub fn find_removed(
+        &self,
+        noun: &str,
+        text: &str,
+        visibility: &Visibility,
+    ) -> Option<&RemovedRecord> {
+        let is_one = |r: &&RemovedRecord| r.kind.noun() == noun && visibility.sees(&r.namespace);
         if let Ok(id) = text.parse() {
             return self.removed.get(&id).filter(is_one);
         }
         let is_called = |r: &&RemovedRecord| r.name.as_ref().is_some_and(|n| n.as_str() == text);
         let named = self.removed.values().rev().filter(is_called);
-        named.filter(is_one).find(|r| sight.looks_in(&r.namespace))
+        named
+            .filter(is_one)
+            .find(|r| visibility.looks_in(&r.namespace))
     }
 
     /// The newest removed job of a group.

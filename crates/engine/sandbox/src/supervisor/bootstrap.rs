@@ -170,19 +170,19 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
     let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
     if has_all && let Err(e) = namespaces::users(proof, |_| Ok(())) {
-        super::heir::appoint(proof)?;
+        super::orphan_reaper::appoint(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));
     }
     let users = if has_all { 0 } else { libc::CLONE_NEWUSER };
     let no_key = || rights::takes_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
     if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
-        super::heir::appoint(proof)?;
+        super::orphan_reaper::appoint(proof)?;
         return Ok(Some(why));
     }
     if has_all && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);
     }
-    super::heir::appoint(proof)?;
+    super::orphan_reaper::appoint(proof)?;
     enter_as_user(proof, args, ready, (uid, gid)).map(Some)
 }
 

@@ -15,10 +15,10 @@ use prism_sys::table::{self, Entry, State};
 use prism_types::{Millis, RunId, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
-use super::full::{self, Full};
 use super::limits::size;
 use super::run::Kind;
 use super::state::{MAX_RUNS, Supervisor};
+use super::write_blocking::{self, Full};
 use crate::procfs;
 
 /// Between two counts of a run that is writing.
@@ -211,7 +211,7 @@ impl Supervisor {
                 index,
                 dir: account.dir.clone(),
                 limit: match run.kind {
-                    Kind::Sandbox => full::COUNTED,
+                    Kind::Sandbox => write_blocking::COUNTED,
                     _ => (account.bytes, account.files),
                 },
                 volumes: account.volumes.clone(),
@@ -300,7 +300,7 @@ impl Supervisor {
                     .then(|| format!("limit {} files, found {count}; {RAISE}", account.files))
             };
             let wait = if over.is_some() && busy {
-                full::AGAIN
+                write_blocking::AGAIN
             } else {
                 account.wait
             };

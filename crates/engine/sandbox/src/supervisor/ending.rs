@@ -58,7 +58,7 @@ impl Supervisor {
             }
         } else if let Some(index) = self.helpers.remove(&ended.pid) {
             self.on_helper_exit(index, ended);
-        } else if self.maker_ended(ended.pid)
+        } else if self.spawner_ended(ended.pid)
             || self.mover_ended(ended.pid)
             || self.reusable_ended(ended.pid)
         {
@@ -133,7 +133,7 @@ impl Supervisor {
         observed.pid = 0;
         observed.exited = Some(report);
         if unsaved.iter().any(|stream| !stream.waits_for_reader()) {
-            super::unsaved::make_room(&run);
+            super::output_backlog::make_room(&run);
         }
         let (id, sandbox) = (run.id, run.kind == Kind::Sandbox);
         self.tell_of(observed, unsaved);

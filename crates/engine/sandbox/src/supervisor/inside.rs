@@ -13,8 +13,8 @@ use super::state::{Supervisor, now};
 use super::streams::{Ends, streams};
 use crate::cgroup::{Driver, Group};
 use crate::child::{self, Each};
-use crate::maker::{Brought, Work};
 use crate::slots::{Slot, group_name};
+use crate::spawner::{Brought, Work};
 
 /// So long the output of a command is kept whole for whoever asked for it and is about to read it.
 pub(super) const READER_COMES: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ impl Supervisor {
         if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || sandbox.ending.is_some() {
             return Err(format!("{} is not a running sandbox", exec.inside));
         }
-        let each = super::full::limits_in(sandbox);
+        let each = super::write_blocking::limits_in(sandbox);
         let init = sandbox.pid;
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -144,7 +144,7 @@ impl Supervisor {
         for stream in ends.streams.iter_mut().flatten() {
             stream.expect_reader(soon);
         }
-        let maker = self.free_maker();
+        let spawner = self.free_spawner();
         let slot = self.runs[parent].as_ref().and_then(|run| run.slot.as_ref());
         let group = made.or_else(|| slot.and_then(|slot| slot.group.as_ref()));
         let grouped = self.driver.as_deref().zip(group);
@@ -155,7 +155,7 @@ impl Supervisor {
             joins: grouped.map_or_else(Vec::new, |(driver, group)| driver.joins(group)),
         };
         let work = Work::Exec(inside.0, inside.1, &exec.program);
-        if let Some(n) = maker.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
+        if let Some(n) = spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
             self.ordered(n, index, &exec.id);
             return Ok((ends, 0));
         }

@@ -13,20 +13,20 @@ use prism_types::{GRACE, Millis, RunId, RunReport, grace_of};
 use rustix::event::epoll::EventFlags;
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::beginning::{LOOK, SELDOM};
+use super::cpu_pinning::Crowding;
 use super::disk::Account;
 use super::leases;
-use super::neighbours::Crowding;
 use super::plain::Apart;
 use super::reuse::Reusable;
 use super::run::{Kind, Phase, Run};
 use super::shortage::Asked;
+use super::start_polling::{LOOK, SELDOM};
 use super::state::{Alarm, Supervisor, now};
 use super::streams::{Ends, streams};
 use super::token::{Token, watch};
 use crate::child::{self, Context, Place, Stdio, Wake};
-use crate::maker::{Brought, Work};
 use crate::slots::{Needs, Slot};
+use crate::spawner::{Brought, Work};
 
 /// Most launches that wait.
 const MAX_QUEUED: usize = 200_000;
@@ -261,10 +261,10 @@ impl Supervisor {
             *reusable = Some(sandbox);
             Fork::Parent(pid)
         } else if sandboxed {
-            let maker = self.free_maker();
+            let spawner = self.free_spawner();
             let brought = Brought::of(self.driver.as_deref(), slot);
             let work = Work::First(slot.base, launch);
-            match maker.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
+            match spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
                 Some(n) => {
                     self.ordered(n, index, &launch.id);
                     // Its number comes with its first news.

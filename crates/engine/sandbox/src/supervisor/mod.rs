@@ -1,31 +1,31 @@
 //! Single-threaded process that owns all runs on a node so that the daemon can restart. Each epoll
 //! iteration batches its events into one journal write and one frame. Handlers must not block.
 
-mod beginning;
+mod background_output;
 mod bootstrap;
 mod children;
 mod claims;
+mod cpu_pinning;
+mod cpu_reservations;
+mod discovery;
 mod disk;
 mod ending;
-mod floods;
-mod found;
-mod full;
-mod heir;
+mod event_delivery;
 mod holder;
 mod inside;
 mod journal;
-mod killed;
 mod killing;
 mod launch;
 mod leases;
-mod left;
+mod leftover_processes;
 mod limits;
-mod makers;
-mod neighbours;
-mod news;
+mod missing_program;
+mod oom_kills;
+mod orphan_reaper;
 mod output;
+mod output_backlog;
+mod output_throttle;
 mod peers;
-mod places;
 mod plain;
 mod preparing;
 mod report;
@@ -33,11 +33,13 @@ mod requests;
 mod returning;
 mod reuse;
 mod rights;
-mod room;
 mod run;
 mod shared_limits;
 mod shortage;
 mod signals;
+mod spawner_pool;
+mod start_capacity;
+mod start_polling;
 mod started;
 mod state;
 mod streams;
@@ -45,12 +47,10 @@ mod survivors;
 mod thrashing;
 mod token;
 mod trial;
-mod unheard;
-mod unsaved;
-mod unseen;
 mod waiting;
+mod write_blocking;
 
-pub use found::supervised_directories;
+pub use discovery::supervised_directories;
 pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::{COMMAND, instance};
@@ -103,10 +103,10 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     if args.next_if(|a| a == crate::launcher::WORD).is_some() {
         crate::launcher::serve();
     }
-    if args.next_if(|a| a == heir::WORD).is_some() {
+    if args.next_if(|a| a == orphan_reaper::WORD).is_some() {
         let supervisor = args.next().and_then(|pid| pid.to_str()?.parse().ok());
         match supervisor {
-            Some(supervisor) => heir::inherit(supervisor),
+            Some(supervisor) => orphan_reaper::inherit(supervisor),
             None => prism_sys::process::exit(1),
         }
     }
@@ -205,7 +205,7 @@ impl Supervisor {
             self.fire_timers(Instant::now());
             self.leases.arm();
             self.reap_all(Instant::now());
-            self.retire_makers(Instant::now());
+            self.retire_spawners(Instant::now());
             self.retire_idle(Instant::now());
             self.count_disks(Instant::now());
             self.look_at_turns(Instant::now());
@@ -277,7 +277,7 @@ impl Supervisor {
         if let Some(at) = self.reap_all_at {
             sooner(at);
         }
-        if let Some(due) = self.makers.due().filter(|_| self.starting.is_empty()) {
+        if let Some(due) = self.spawners.due().filter(|_| self.starting.is_empty()) {
             sooner(due);
         }
         at.map(|t| t.saturating_duration_since(now))

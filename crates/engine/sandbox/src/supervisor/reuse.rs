@@ -14,8 +14,8 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 
 use super::state::{MAX_RUNS, Supervisor};
 use crate::child::{self, Place, Stdio};
-use crate::maker::{self, Brought, Work};
 use crate::slots::Slot;
+use crate::spawner::{self, Brought, Work};
 
 /// How long one waits for its next task.
 const IDLE: Duration = Duration::from_millis(100);
@@ -96,7 +96,7 @@ impl Reusable {
     /// Gives it a task; answers its first process.
     pub fn order(&self, index: usize, launch: &Launch, stdio: &Stdio) -> io::Result<u32> {
         let (socket, work) = (self.socket.as_fd(), Work::First(0, launch));
-        let sent = maker::order(socket, index, work, &Brought::default(), stdio);
+        let sent = spawner::order(socket, index, work, &Brought::default(), stdio);
         sent.ok_or(io::ErrorKind::FileTooLarge)?.map(|()| self.pid)
     }
 }
@@ -115,7 +115,7 @@ impl Supervisor {
             // Its first process may have no power over the modes of files left when it writes these.
             && (self.user.is_none() || launch.files.is_empty() || launch.volumes().all(|it| it.read_only))
             && !self.template.shares_proc
-            && maker::fits(launch)
+            && spawner::fits(launch)
             && self.own_names().is_some()
     }
 

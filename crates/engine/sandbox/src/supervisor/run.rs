@@ -8,8 +8,8 @@ use prism_runtime::{Limits, Observed};
 use prism_sys::process::Ended;
 use prism_types::{Millis, RunId, StopCause, TimeMs};
 
+use super::cpu_pinning::Crowding;
 use super::disk::Account;
-use super::neighbours::Crowding;
 use super::output::{Input, Segments, Stream};
 use super::plain::Apart;
 use crate::slots::Slot;

@@ -8,9 +8,9 @@ use prism_runtime::{Exec, Launch, Observed};
 use prism_types::{MessageMarker, RunId, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
+use super::missing_program;
 use super::run::{Kind, Phase};
 use super::state::{Supervisor, now};
-use super::unseen;
 use crate::hints;
 
 /// How soon it is tried again: at first, and at last.
@@ -221,7 +221,7 @@ impl Supervisor {
             Lack::Files | Lack::Memory => false,
         });
         let Some(lack) = lack else {
-            if let Some(why) = unseen::explained(&asked, &report.detail) {
+            if let Some(why) = missing_program::explained(&asked, &report.detail) {
                 report.detail = why;
             }
             return Some(over);

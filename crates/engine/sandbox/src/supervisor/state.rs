@@ -15,21 +15,21 @@ use prism_sys::unforked::Unforked;
 use prism_types::{RunId, RunReport, StopCause, TimeMs};
 use rustix::event::{EventfdFlags, epoll, eventfd};
 
+use super::background_output::Unheard;
 use super::bootstrap::{self, Arguments, Home};
+use super::cpu_pinning::Neighbours;
 use super::disk::Accounts;
-use super::floods::Floods;
 use super::journal::{Journal, Record};
 use super::leases::Leases;
-use super::makers::{self, Makers};
-use super::neighbours::Neighbours;
+use super::output_backlog::Unsaved;
+use super::output_throttle::Floods;
 use super::peers::Peer;
-use super::room::Room;
 use super::run::Run;
 use super::shared_limits::SharedLimits;
 use super::shortage::Shortage;
+use super::spawner_pool::{self, SpawnerPool};
+use super::start_capacity::Room;
 use super::token::{Token, watch};
-use super::unheard::Unheard;
-use super::unsaved::Unsaved;
 use super::waiting::Waiting;
 use crate::cgroup::{self, Driver};
 use crate::etc::Stamp;
@@ -102,7 +102,7 @@ pub struct Supervisor {
     pub(super) landlock: u32,
     /// What the first process of a sandbox without a program becomes, and that of one with a program.
     pub(super) programs: Option<[OwnedFd; 2]>,
-    pub(super) makers: Makers,
+    pub(super) spawners: SpawnerPool,
     pub(super) reusable: super::reuse::Pool,
     /// Starts plain programs where this process is in a user namespace of its own.
     pub(super) launcher: Option<Launcher>,
@@ -150,7 +150,7 @@ fn first_programs() -> Option<[OwnedFd; 2]> {
 
 /// The table, and the launcher that shares it if there is one.
 fn records(launcher: Option<OwnedFd>) -> std::io::Result<(Option<Launcher>, &'static [Entry])> {
-    let count = MAX_RUNS + makers::MOST;
+    let count = MAX_RUNS + spawner_pool::MOST;
     match launcher {
         Some(socket) => Launcher::new(socket, count).map(|(it, table)| (Some(it), table)),
         None => Ok((None, table::map(count)?)),
@@ -303,7 +303,7 @@ impl Supervisor {
             filter: crate::seccomp::program(),
             landlock: prism_sys::landlock::abi(),
             programs: first_programs(),
-            makers: Makers::default(),
+            spawners: SpawnerPool::default(),
             reusable: super::reuse::Pool::default(),
             news: news().map_err(|e| err("create a pipe", e))?,
             user: args.user,

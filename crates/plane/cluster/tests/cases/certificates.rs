@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_pki::Lifetime;
-use prism_state::{Command, Whom};
+use prism_state::{Command, DenyTarget};
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType};
 use sha2::{Digest, Sha256};
 
@@ -434,10 +434,10 @@ async fn who_is_denied_by_any_of_their_names_is_out_and_sent_away_in_the_middle(
     let mut cases = 0;
     let whom = |shown: &Shown| {
         [
-            Whom::Certificate(print(&shown.chain[0])),
-            Whom::Certificate(print(&shown.chain[1])),
-            Whom::Node(node(9)),
-            Whom::Node(node(SERVER)),
+            DenyTarget::Certificate(print(&shown.chain[0])),
+            DenyTarget::Certificate(print(&shown.chain[1])),
+            DenyTarget::Node(node(9)),
+            DenyTarget::Node(node(SERVER)),
         ]
     };
     for which in 0..4 {

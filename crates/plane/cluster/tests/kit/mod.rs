@@ -12,7 +12,7 @@ use prism_cluster::{
 };
 use prism_control::{Control, Seats};
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
-use prism_protocol::{Hello, NodeService, Readings, ToControl, WorkerEnd, pair};
+use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_state::{Command, JoinTokenRecord, MemberRecord, MemberRole};
 use prism_store_kit::FakeStore;
 use prism_transport::{WireError, carry_control, carry_worker};
@@ -243,7 +243,7 @@ pub fn hello(n: u128) -> Hello {
 }
 
 /// A node that refuses all calls: the far end of a connection that is over.
-pub async fn nobody() -> Arc<dyn NodeService> {
+pub async fn nobody() -> Arc<dyn NodeRpc> {
     let (here, mut there) = tokio::io::duplex(64);
     let (_end, far) = pair();
     there.write_all(b"PRSM\x01\0\x01\0").await.unwrap();

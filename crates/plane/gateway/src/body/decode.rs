@@ -10,9 +10,9 @@ use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use mime::Mime;
 use prism_api::{Payload, Route};
 
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
-use crate::room::Taken;
+use crate::memory_budget::Taken;
 
 #[derive(Clone, Copy)]
 enum Coding {
@@ -27,13 +27,13 @@ pub(super) struct Wrapping {
     media: Option<Mime>,
 }
 
-fn unsupported(why: String) -> Refusal {
-    Refusal::invalid(format!("{why}; nothing was changed")).with_status(415)
+fn unsupported(why: String) -> ApiError {
+    ApiError::invalid(format!("{why}; nothing was changed")).with_status(415)
 }
 
 pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> Answered<()> {
     match route.changes() && headers.contains_key(CONTENT_RANGE) {
-        true => Err(Refusal::invalid(
+        true => Err(ApiError::invalid(
             "partial uploads with Content-Range are not supported; nothing was changed: send the whole body, or stream a large file through a channel, as prismctl sandbox cp does",
         )),
         false => Ok(()),
@@ -90,7 +90,7 @@ impl Wrapping {
             let inflated = tokio::task::spawn_blocking(move || inflate(coding, &body, most)).await;
             let inflated = inflated.map_err(io::Error::other).flatten();
             body = inflated.map_err(|why| {
-                Refusal::invalid(format!(
+                ApiError::invalid(format!(
                     "the body does not match its Content-Encoding: {why}; nothing was changed"
                 ))
             })?;
@@ -133,7 +133,7 @@ impl Wrapping {
             let text = encoding.decode_without_bom_handling_and_without_replacement(&body);
             body = text
                 .ok_or_else(|| {
-                    Refusal::invalid(format!(
+                    ApiError::invalid(format!(
                         "the body is not valid {}: send UTF-8",
                         encoding.name()
                     ))

@@ -17,9 +17,9 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
-use crate::room::{Room, Taken};
+use crate::memory_budget::{MemoryBudget, Taken};
 
 /// A body up to this many bytes is a small one.
 const SMALL: usize = 64 << 10;
@@ -28,7 +28,7 @@ const FREE: usize = 16 << 10;
 /// So long a body that is not whole may hold memory.
 const IN_MEMORY: Duration = Duration::from_secs(2);
 
-fn room_for(app: &App, bytes: usize) -> &Room {
+fn room_for(app: &App, bytes: usize) -> &MemoryBudget {
     if bytes <= SMALL {
         &app.small_bodies
     } else {
@@ -95,7 +95,7 @@ impl Upload<'_> {
 
     async fn by_disk(mut self, first: Bytes) -> Answered<(Bytes, Taken)> {
         let failed = |why| {
-            Refusal::new(
+            ApiError::new(
                 Reason::Pressure,
                 format!(
                     "cannot buffer the request body on the server's disk: {why}; nothing was changed"
@@ -129,9 +129,9 @@ impl Upload<'_> {
                 "the request body timed out after {} s without data; nothing was changed, send it again",
                 limit.as_secs()
             );
-            Refusal::new(Reason::Timeout, why).retryable()
+            ApiError::new(Reason::Timeout, why).retryable()
         })?;
-        let frame = frame.transpose().map_err(|e| Refusal::broken_body(&e))?;
+        let frame = frame.transpose().map_err(|e| ApiError::broken_body(&e))?;
         // Trailers are not read.
         let piece = frame.map(|frame| frame.into_data().unwrap_or_default());
         self.size += piece.as_ref().map_or(0, Bytes::len);
@@ -142,9 +142,9 @@ impl Upload<'_> {
     }
 }
 
-fn too_large(route: &Route) -> Refusal {
+fn too_large(route: &Route) -> ApiError {
     let max = route.body_max;
-    Refusal::new(
+    ApiError::new(
         Reason::Overloaded,
         format!(
             "the request body is larger than {} MiB, the limit for {} {}; nothing was changed",

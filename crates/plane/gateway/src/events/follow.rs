@@ -10,8 +10,8 @@ use prism_types::{Reason, TimeMs};
 
 use super::{RANGE_ITEMS, Wanted, named, read};
 use crate::accept::{EVENTS, JSON};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::sse;
 use crate::stream::{self, Sink};
 
@@ -20,15 +20,19 @@ const EVENT_BYTES: usize = 512;
 /// A follower whose filter has passed over so many is told where it is: it would else go on from what is removed by then.
 const PASSED_MAX: u64 = 500;
 
-pub(crate) fn follows(ask: &Ask) -> bool {
-    ask.query
+pub(crate) fn follows(request: &ApiRequest) -> bool {
+    request
+        .query
         .given("follow")
-        .unwrap_or_else(|| ask.prefers(&[JSON, EVENTS]) == EVENTS)
+        .unwrap_or_else(|| request.prefers(&[JSON, EVENTS]) == EVENTS)
 }
 
 /// What was removed, if any of it is from this number on.
 pub(crate) async fn gap(app: &App, wanted: &Wanted, from: u64) -> Option<RemovedEvents> {
-    let removed = app.control.read(|s| s.removed_events(&wanted.sight)).await;
+    let removed = app
+        .control
+        .read(|s| s.removed_events(&wanted.visibility))
+        .await;
     removed.filter(|removed| removed.last >= from)
 }
 
@@ -48,9 +52,14 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
     }
 }
 
-pub(super) async fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64) -> Response<Body> {
-    let client = sse::Client::of(&ask.headers);
-    let names = ask
+pub(super) async fn answer(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    wanted: Wanted,
+    from: u64,
+) -> Response<Body> {
+    let client = sse::Client::of(&request.headers);
+    let names = request
         .query
         .text("names")
         .unwrap_or(if client == sse::Client::EventSource {
@@ -61,16 +70,16 @@ pub(super) async fn answer(app: &Arc<App>, ask: &Ask, wanted: Wanted, from: u64)
     let follower = Follower {
         app: app.clone(),
         owes_position: wanted.name.is_some()
-            && ask.last_event_id().is_none()
-            && ask.query.text("since").is_some(),
+            && request.last_event_id().is_none()
+            && request.query.text("since").is_some(),
         wanted,
         client,
-        has_positions: client == sse::Client::EventSource || ask.query.text("names").is_some(),
+        has_positions: client == sse::Client::EventSource || request.query.text("names").is_some(),
         named: names != "none",
         unnamed: names != "kind",
     };
     // With an id from the start, a client that has had no event yet goes on from the right place too.
-    let has_place = ask.last_event_id().is_some() || ask.query.text("since").is_some();
+    let has_place = request.last_event_id().is_some() || request.query.text("since").is_some();
     let position = if has_place {
         "\n".into()
     } else {

@@ -3,7 +3,7 @@
 use prism_api::ROUTES;
 use prism_types::{EVENT_KINDS, nearest};
 
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
 
 /// A kind or family as events have it; `job.*` is `job`.
 pub(crate) fn check_kind(said: &str) -> Answered<String> {
@@ -11,7 +11,7 @@ pub(crate) fn check_kind(said: &str) -> Answered<String> {
     let audits = ROUTES
         .iter()
         .filter(|route| route.changes())
-        .map(|route| format!("audit.{}", crate::ask::snake(route.op.name())));
+        .map(|route| format!("audit.{}", crate::api_request::snake(route.op.name())));
     let audits: Vec<String> = audits.collect();
     let kinds = EVENT_KINDS
         .iter()
@@ -41,7 +41,7 @@ pub(crate) fn check_kind(said: &str) -> Answered<String> {
     };
     let shown: String = said.chars().take(60).collect();
     Err(
-        Refusal::invalid(format!("there are no events of kind {shown:?}{others}"))
+        ApiError::invalid(format!("there are no events of kind {shown:?}{others}"))
             .detail("field", "kind")
             .nearest(near),
     )

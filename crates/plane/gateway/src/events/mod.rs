@@ -13,17 +13,17 @@ pub(crate) use follow::{follows, gap, removed_event};
 pub(crate) use kinds::check_kind;
 use prism_api::{AuditView, EventPage, EventView, Page, RemovedEvents, Role};
 use prism_state::{
-    Actor, Audit, AuditCheck, EventRecord, Sight, State, Subject, decode_event, decode_history,
-    decode_meta, event_key, events_prefix, history_key, meta_key,
+    Actor, Audit, AuditCheck, EventRecord, State, Subject, Visibility, decode_event,
+    decode_history, decode_meta, event_key, events_prefix, history_key, meta_key,
 };
 use prism_store::{Key, KeyRange};
 use prism_types::{Reason, TokenId};
 
 use crate::answer;
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list;
-use crate::refuse::{Answered, Refusal};
 
 /// Events that are read from the store at once.
 const RANGE_ITEMS: usize = 256;
@@ -81,7 +81,7 @@ pub(crate) struct Wanted {
     name: Option<String>,
     kinds: Vec<String>,
     period: list::Period,
-    sight: Sight,
+    visibility: Visibility,
     admin: bool,
     token: Option<TokenId>,
 }
@@ -89,44 +89,44 @@ pub(crate) struct Wanted {
 impl Wanted {
     /// What a viewer of one namespace gets of these kinds.
     pub(crate) fn in_namespace(namespace: &prism_types::Name, kinds: Vec<String>) -> Self {
-        let sight = Sight {
+        let visibility = Visibility {
             only: Some([namespace.clone()].into()),
             within: Some(namespace.clone()),
         };
-        Self::of_kinds(sight, kinds)
+        Self::of_kinds(visibility, kinds)
     }
 
-    fn of_kinds(sight: Sight, kinds: Vec<String>) -> Self {
+    fn of_kinds(visibility: Visibility, kinds: Vec<String>) -> Self {
         Self {
             subject: None,
             name: None,
             kinds,
             period: list::Period::default(),
-            sight,
+            visibility,
             admin: false,
             token: None,
         }
     }
 
-    fn of(ask: &Ask) -> Answered<Self> {
-        let text = |name| ask.query.text(name).map(str::to_owned);
-        let caller = ask.caller.as_ref();
+    fn of(request: &ApiRequest) -> Answered<Self> {
+        let text = |name| request.query.text(name).map(str::to_owned);
+        let caller = request.caller.as_ref();
         let wanted = Self {
             subject: text("subject").map(|id| id.to_ascii_lowercase()),
             name: text("subject").filter(|text| !named::is_id(text)),
-            kinds: ask
+            kinds: request
                 .query
                 .words("kind")
                 .map(check_kind)
                 .collect::<Answered<_>>()?,
-            period: list::Period::of(ask, "created")?,
-            sight: ask.sight(),
+            period: list::Period::of(request, "created")?,
+            visibility: request.visibility(),
             token: caller.map(|caller| caller.token),
             admin: caller.is_some_and(|caller| caller.role == Role::Admin),
         };
         let audit = wanted.kinds.iter().any(|kind| within(kind, "audit"));
         if audit && !wanted.admin {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Reason::Forbidden,
                 "reading audit events requires an administrator's token",
             ));
@@ -138,9 +138,10 @@ impl Wanted {
     fn sees(&self, state: &State, event: &EventRecord) -> bool {
         let is_own = matches!(&event.audit, Some(audit) if matches!(audit.origin.actor, Actor::Token { id, .. } if Some(id) == self.token));
         let is_of_token = matches!(event.subject, Subject::Token(_));
-        let is_for_admins = event.audit.is_some() || is_of_token && self.sight.only.is_some();
-        let is_own_deed = self.sight.within.is_none() && is_own && event.namespace.is_none();
-        (state.shows_event(&self.sight, event) || is_own_deed) && (self.admin || !is_for_admins)
+        let is_for_admins = event.audit.is_some() || is_of_token && self.visibility.only.is_some();
+        let is_own_deed = self.visibility.within.is_none() && is_own && event.namespace.is_none();
+        (state.shows_event(&self.visibility, event) || is_own_deed)
+            && (self.admin || !is_for_admins)
     }
 
     fn takes(&self, event: &EventView) -> bool {
@@ -197,7 +198,7 @@ async fn has_happened(app: &App, number: u64) -> Answered<()> {
     let next = app.control.read(|s| s.meta().events_next).await;
     let restored = next - next % State::RESTORE_STEP;
     let refusal = if number >= next.max(1) {
-        Refusal::invalid(format!(
+        ApiError::invalid(format!(
             "there is no event {number} in this cluster yet; to filter by time, use created_after"
         ))
     } else if number > 0
@@ -213,7 +214,7 @@ async fn has_happened(app: &App, number: u64) -> Answered<()> {
             "this cluster was restored from a backup and has no event {number}: fetch the current state of the resources you are watching, then resume from {}",
             restored - 1
         );
-        Refusal::new(Reason::Expired, why).detail("since", restored - 1)
+        ApiError::new(Reason::Expired, why).detail("since", restored - 1)
     } else {
         return Ok(());
     };
@@ -264,20 +265,20 @@ async fn backwards(
 
 /// The newest event of a kind, whoever asks.
 pub(crate) async fn last_of_kind(app: &App, kind: &str) -> Answered<Option<EventView>> {
-    let wanted = Wanted::of_kinds(Sight::everything(), vec![kind.to_owned()]);
+    let wanted = Wanted::of_kinds(Visibility::everything(), vec![kind.to_owned()]);
     let end = app.control.read(|s| s.meta().events_next).await;
     Ok(backwards(app, &wanted, 0..end, 0).await?.into_iter().next())
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let last = ask
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let last = request
         .last_event_id()
         .map(|id| id.parse().map_err(|_| crate::sse::foreign_id()));
     let last = last.transpose()?;
-    let since = last.or(ask.query.number("since"));
-    let tag = list::tag(ask, "v", "desc");
-    let cursor: Option<u64> = list::cursor(ask, &tag)?;
-    let mut wanted = Wanted::of(ask)?;
+    let since = last.or(request.query.number("since"));
+    let tag = list::tag(request, "v", "desc");
+    let cursor: Option<u64> = list::cursor(request, &tag)?;
+    let mut wanted = Wanted::of(request)?;
     if let Some(name) = &wanted.name {
         // Not `since`: programs note a number, submit, and then ask by the name.
         wanted.subject = Some(named::resolve(app, &wanted, name, cursor.or(last)).await?);
@@ -285,19 +286,23 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
     if let Some(since) = since {
         has_happened(app, since).await?;
     }
-    let is_backwards = ask.query.text("order") == Some("desc");
+    let is_backwards = request.query.text("order") == Some("desc");
     let end = app.control.read(|s| s.meta().events_next).await;
     let after = |number: u64| number.saturating_add(1);
-    if follows(ask) {
+    if follows(request) {
         if is_backwards {
-            return Err(Refusal::invalid("events can only be followed oldest first")
-                .detail("field", "order"));
+            return Err(
+                ApiError::invalid("events can only be followed oldest first")
+                    .detail("field", "order"),
+            );
         }
         // Without a place to start from, only what happens from now on.
-        let begin = ask.query.number("created_after").map_or(end, |_| 0);
-        return Ok(follow::answer(app, ask, wanted, since.max(cursor).map_or(begin, after)).await);
+        let begin = request.query.number("created_after").map_or(end, |_| 0);
+        return Ok(
+            follow::answer(app, request, wanted, since.max(cursor).map_or(begin, after)).await,
+        );
     }
-    let limit = list::limit(ask)?;
+    let limit = list::limit(request)?;
     let from = cursor.filter(|_| !is_backwards).or(since).map_or(0, after);
     let items = match is_backwards {
         true => backwards(app, &wanted, from..cursor.unwrap_or(end).min(end), limit).await?,

@@ -1,12 +1,12 @@
 //! Resolves a name in the `subject` filter. Resources of different types can share a name, and job
 //! and sandbox names can be reused.
 
-use prism_state::{EventRecord, Sight, State, Subject, decode_event, event_key};
+use prism_state::{EventRecord, State, Subject, Visibility, decode_event, event_key};
 use prism_types::{Id, Reason, Rejection, nearest};
 
 use super::{RANGE_ITEMS, Wanted, within};
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
 
 /// Why a thing may be meant, the best reason first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ type Found = Option<(Rank, Result<String, Rejection>)>;
 
 struct Lookup<'a> {
     state: &'a State,
-    sight: &'a Sight,
+    visibility: &'a Visibility,
     last: Option<&'a EventRecord>,
 }
 
@@ -45,13 +45,15 @@ impl Lookup<'_> {
             ),
             _ => return None,
         };
-        let removed = self.state.find_removed(noun, &id.to_string(), self.sight);
+        let removed = self
+            .state
+            .find_removed(noun, &id.to_string(), self.visibility);
         let (own, namespace) = kept.or(removed.map(|it| (it.name.as_ref(), &it.namespace)))?;
-        (own?.as_str() == name && self.sight.looks_in(namespace)).then_some(id)
+        (own?.as_str() == name && self.visibility.looks_in(namespace)).then_some(id)
     }
 
     fn job(&self, text: &str) -> Found {
-        let (state, sight) = (self.state, self.sight);
+        let (state, visibility) = (self.state, self.visibility);
         let (name, task) = match text.rsplit_once('.') {
             Some((name, index)) => (name, format!(".{}", index.parse::<u32>().ok()?)),
             None => (text, String::new()),
@@ -59,40 +61,50 @@ impl Lookup<'_> {
         let (rank, id) = self
             .of_last("job", name)
             .map(|id| (Rank::Last, Ok(id)))
-            .or_else(|| Some((Rank::Then, Ok(state.job_as_of(name, sight, self.last?.at)?))))
+            .or_else(|| {
+                Some((
+                    Rank::Then,
+                    Ok(state.job_as_of(name, visibility, self.last?.at)?),
+                ))
+            })
             .or_else(|| {
                 Some((
                     Rank::Now,
                     state
-                        .job_called(name, sight)
+                        .job_called(name, visibility)
                         .transpose()?
                         .map(|job| job.id().0),
                 ))
             })
-            .or_else(|| Some((Rank::Gone, Ok(state.find_removed("job", name, sight)?.id))))?;
+            .or_else(|| {
+                Some((
+                    Rank::Gone,
+                    Ok(state.find_removed("job", name, visibility)?.id),
+                ))
+            })?;
         Some((rank, id.map(|id| format!("{id}{task}"))))
     }
 
     fn sandbox(&self, name: &str) -> Found {
-        let (state, sight) = (self.state, self.sight);
+        let (state, visibility) = (self.state, self.visibility);
         let (rank, id) = self
             .of_last("sandbox", name)
             .map(|id| (Rank::Last, Ok(id)))
             .or_else(|| {
                 Some((
                     Rank::Then,
-                    Ok(state.sandbox_as_of(name, sight, self.last?.at)?),
+                    Ok(state.sandbox_as_of(name, visibility, self.last?.at)?),
                 ))
             })
-            .or_else(|| match state.find_kept_sandbox(name, sight) {
+            .or_else(|| match state.find_kept_sandbox(name, visibility) {
                 Ok(it) => Some((Rank::Now, Ok(it.id.0))),
                 Err(why) => (why.reason == Reason::Conflict).then_some((Rank::Now, Err(why))),
             })
-            .or_else(|| Some((Rank::Gone, Ok(state.last_sandbox(name, sight)?.id.0))))
+            .or_else(|| Some((Rank::Gone, Ok(state.last_sandbox(name, visibility)?.id.0))))
             .or_else(|| {
                 Some((
                     Rank::Gone,
-                    Ok(state.find_removed("sandbox", name, sight)?.id),
+                    Ok(state.find_removed("sandbox", name, visibility)?.id),
                 ))
             })?;
         Some((rank, id.map(|id| id.to_string())))
@@ -115,7 +127,7 @@ impl Lookup<'_> {
             .map(|node| node.record().id.to_string());
         let namespace = self
             .state
-            .find_namespace(name, self.sight)
+            .find_namespace(name, self.visibility)
             .ok()
             .map(|it| it.name.to_string());
         [
@@ -164,20 +176,20 @@ impl Lookup<'_> {
             }
             [(.., id), ..] => return Ok(id.clone()?),
         };
-        Err(Refusal::invalid(why).detail("field", "kind"))
+        Err(ApiError::invalid(why).detail("field", "kind"))
     }
 
-    fn unknown(&self, name: &str) -> Refusal {
+    fn unknown(&self, name: &str) -> ApiError {
         let jobs = self
             .state
             .jobs()
             .rev()
             .take(1_000)
-            .filter(|job| self.sight.sees(&job.spec().namespace));
+            .filter(|job| self.visibility.sees(&job.spec().namespace));
         let nodes = self.state.nodes().map(|node| node.record().name.as_str());
         let near = nearest(name, jobs.map(|job| job.spec().name.as_str()).chain(nodes));
         let near = near.map_or(String::new(), |near| format!("; did you mean {near:?}?"));
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "there is no job, task, sandbox, node or namespace {name:?}{near}"
         ))
     }
@@ -213,7 +225,7 @@ pub(super) async fn resolve(
         .read(|state| {
             Lookup {
                 state,
-                sight: &wanted.sight,
+                visibility: &wanted.visibility,
                 last: last.as_ref(),
             }
             .choose(name, &wanted.kinds)

@@ -6,8 +6,8 @@ use prism_protocol::{LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, NodeState, Reason, TaskRef};
 
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
 
 /// Who has output of an earlier attempt.
 pub(super) enum Holder {
@@ -63,12 +63,12 @@ pub(super) fn output_of(task: TaskRef) -> String {
     )
 }
 
-pub(super) fn not_connected(task: TaskRef, is: &str, name: &str) -> Refusal {
+pub(super) fn not_connected(task: TaskRef, is: &str, name: &str) -> ApiError {
     let why = format!(
         "{} {is} on node {name}, which is not connected; try again when it reconnects: prismctl node info {name}",
         output_of(task)
     );
-    Refusal::new(Reason::Lost, why)
+    ApiError::new(Reason::Lost, why)
         .retryable()
         .detail("node", name)
 }

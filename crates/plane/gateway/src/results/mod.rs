@@ -17,9 +17,9 @@ use prism_types::TaskState;
 use told::Told;
 
 use crate::accept::{EVENTS, JSON, LINES};
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::stream::{self, Cut, Sink};
 use crate::{answer, jobs, sse, tasks};
 
@@ -30,11 +30,15 @@ const LOOK_UP_MAX: Duration = Duration::from_secs(3);
 /// Bytes of lines that are sent in one piece.
 const PIECE: usize = 64 << 10;
 
-pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let follow = ask.query.flag("follow");
+pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let follow = request.query.flag("follow");
     // Released programs read lines, whatever their session accepts. A generated client cannot, and who names both types has chosen.
-    let says = |header, word| ask.header(header).is_some_and(|text| text.contains(word));
-    let kind = ask.prefers(if !follow && says("user-agent", "OpenAPI-Generator") {
+    let says = |header, word| {
+        request
+            .header(header)
+            .is_some_and(|text| text.contains(word))
+    };
+    let kind = request.prefers(if !follow && says("user-agent", "OpenAPI-Generator") {
         &[JSON, LINES, EVENTS]
     } else if follow || !says("accept", LINES) {
         &[LINES, EVENTS]
@@ -42,9 +46,9 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         &[LINES, JSON, EVENTS]
     });
     if follow && kind == JSON {
-        return Err(Refusal::invalid("follow does not work with a JSON array: use format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
+        return Err(ApiError::invalid("follow does not work with a JSON array: use format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
     }
-    let resumed = ask
+    let resumed = request
         .last_event_id()
         .map(|id| {
             Position::parse(&id)
@@ -52,7 +56,7 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
                 .ok_or_else(sse::foreign_id)
         })
         .transpose()?;
-    let id = jobs::followed(app, ask, resumed.map(|at| at.job)).await?;
+    let id = jobs::followed(app, request, resumed.map(|at| at.job)).await?;
     let held = app.control.hold(id);
     let (now, spec, job) = look(app, id).await?;
     match resumed {
@@ -65,14 +69,19 @@ pub(crate) async fn stream(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>
         }
         _ => {}
     }
-    let is_named = |state: &TaskState| ask.query.words("state").any(|word| word == state.as_str());
+    let is_named = |state: &TaskState| {
+        request
+            .query
+            .words("state")
+            .any(|word| word == state.as_str())
+    };
     let reader = Reader {
         app: app.clone(),
         at: resumed.unwrap_or(now),
         _held: held,
         job,
         spec,
-        from: ask.query.number("from").unwrap_or(0) as u32,
+        from: request.query.number("from").unwrap_or(0) as u32,
         wanted: TaskState::ALL.iter().copied().filter(is_named).collect(),
         told: Told::default(),
         has_begun: false,
@@ -156,7 +165,7 @@ impl Reader {
             };
             tokio::select! {
                 () = sink.gone() => return Ok(()),
-                () = self.app.stop.cancelled() => return Err(Refusal::new(prism_types::Reason::NotLeader, "the server is shutting down").into()),
+                () = self.app.stop.cancelled() => return Err(ApiError::new(prism_types::Reason::NotLeader, "the server is shutting down").into()),
                 () = next => {}
             }
             changed.mark_unchanged();
@@ -296,7 +305,7 @@ impl Reader {
         }
         let line = tasks::line(view, result, row.beam(&self.spec).map(|beam| beam.point));
         let line =
-            line.map_err(|why| Refusal::new(prism_types::Reason::Internal, why.to_string()))?;
+            line.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))?;
         Ok(
             match (self.kind, std::mem::replace(&mut self.has_begun, true)) {
                 (JSON, true) => [b",", &line[..]].concat(),

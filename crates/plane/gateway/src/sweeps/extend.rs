@@ -7,31 +7,31 @@ use prism_spec::{ExtendError, JobSpec, Keep, SpecChange, WireKind};
 use prism_state::{Command, Incomplete, Submission};
 use prism_types::{FailureCause, JobId, Reason};
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::submit;
 
-pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
-    let id = super::id_of(app, ask).await?;
-    let points = ask
+pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> Answered<JobId> {
+    let id = super::id_of(app, request).await?;
+    let points = request
         .query
         .number("points")
         .and_then(|n| u32::try_from(n).ok());
-    if points.is_some() != ask.body.is_empty() {
+    if points.is_some() != request.body.is_empty() {
         let why = "expected either ?points=N or a sweep as the body";
-        return Err(Refusal::invalid(why));
+        return Err(ApiError::invalid(why));
     }
     let _turn = app.reader.lock().await;
     // A repeat would be worked out from what the first has made of the sweep.
-    if crate::idempotency::is_repeat(app, ask).await? {
+    if crate::idempotency::is_repeat(app, request).await? {
         return Ok(id);
     }
     let mut has_best = false;
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),
         None => {
-            let sent = submit::read(WireKind::Sweep, ask.body.clone()).await?;
+            let sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
             // The sweep has the best of those before it put in, once it has begun.
             let filled = app.control.read(|s| {
                 s.job(id)
@@ -44,7 +44,7 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
             (Some(spec), sent.blobs.into_iter().collect())
         }
     };
-    let retry = ask.query.flag("exact");
+    let retry = request.query.flag("exact");
     let old = app.control.read(|s| {
         s.job(id).map(|job| {
             let chosen = (0..job.record().tasks)
@@ -72,7 +72,7 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
     });
     let next = next
         .await
-        .map_err(|e| Refusal::new(Reason::Internal, format!("{e}; nothing was changed")))?;
+        .map_err(|e| ApiError::new(Reason::Internal, format!("{e}; nothing was changed")))?;
     let (incomplete, next) = next?;
     let to = Submission {
         id,
@@ -80,7 +80,7 @@ pub(super) async fn extend(app: &Arc<App>, ask: &Ask) -> Answered<JobId> {
         blobs,
         seed,
     };
-    app.propose(ask, Command::ExtendSweep { to, incomplete })
+    app.propose(request, Command::ExtendSweep { to, incomplete })
         .await?;
     Ok(id)
 }
@@ -120,12 +120,12 @@ fn revised(
 }
 
 /// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
-fn refused(old: &JobSpec, why: &ExtendError, has_best: bool) -> Refusal {
+fn refused(old: &JobSpec, why: &ExtendError, has_best: bool) -> ApiError {
     let hint = match has_best && matches!(why.change, SpecChange::Command | SpecChange::Env) {
         true => ", or the best beam of an earlier sweep that it refers to has changed",
         false => "",
     };
-    let refusal = Refusal::new(
+    let refusal = ApiError::new(
         Reason::Conflict,
         format!("{} cannot be extended: {why}{hint}", old.name),
     );

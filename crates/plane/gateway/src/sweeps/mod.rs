@@ -16,10 +16,10 @@ use serde::Serialize;
 use serde_json::Value;
 use whole::Beams;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
 use crate::list::{limit, page};
-use crate::refuse::{Answered, Refusal};
 use crate::tasks::TaskRow;
 use crate::{answer, jobs, stream};
 
@@ -134,23 +134,23 @@ fn status_of(row: &TaskRow) -> Option<BeamStatus> {
     }
 }
 
-async fn id_of(app: &App, ask: &Ask) -> Answered<JobId> {
-    let text = ask.param("id")?;
+async fn id_of(app: &App, request: &ApiRequest) -> Answered<JobId> {
+    let text = request.param("id")?;
     let found = |s: &State| {
-        jobs::find(s, text, &ask.sight(), true).map(|job| (job.id(), job.spec().clone()))
+        jobs::find(s, text, &request.visibility(), true).map(|job| (job.id(), job.spec().clone()))
     };
     let (id, spec) = app.control.read(found).await?;
-    ask.means(&id.to_string(), spec.namespace.as_str())?;
+    request.means(&id.to_string(), spec.namespace.as_str())?;
     Ok(id)
 }
 
-pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = id_of(app, ask).await?;
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = id_of(app, request).await?;
     let _kept_until_read = app.control.hold(id);
-    if let Some(limit) = ask.query.duration("wait") {
-        crate::watch::job_end(app, ask, id, limit).await?;
+    if let Some(limit) = request.query.duration("wait") {
+        crate::watch::job_end(app, request, id, limit).await?;
     }
-    if !ask.query.flag("summary") {
+    if !request.query.flag("summary") {
         return by_id(app, id).await;
     }
     let found = app.control.read(|s| frame(s, s.job(id)?)).await;
@@ -166,8 +166,8 @@ pub(crate) async fn get(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
     ))
 }
 
-fn gone(id: JobId) -> Refusal {
-    Refusal::not_found(format!("sweep {id} no longer exists"))
+fn gone(id: JobId) -> ApiError {
+    ApiError::not_found(format!("sweep {id} no longer exists"))
 }
 
 /// A sweep with all its beams; also the answer about one that was just submitted or changed.
@@ -177,7 +177,7 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
         .read(|s| {
             let job = jobs::by_id_in(s, id)?;
             let frame = frame(s, job).ok_or_else(|| gone(id))?;
-            Ok::<_, Refusal>((frame, Beams::of(app, job)))
+            Ok::<_, ApiError>((frame, Beams::of(app, job)))
         })
         .await;
     let (frame, beams) = found?;
@@ -186,7 +186,7 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
     }))
 }
 
-pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let is_sweep = |job: &Job| job.spec().sweep().is_some();
     let exact = |s: &State, job: &Job| {
         (
@@ -197,32 +197,32 @@ pub(crate) async fn list(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> 
             ),
         )
     };
-    let items = jobs::select(app, ask, is_sweep, exact).await?;
+    let items = jobs::select(app, request, is_sweep, exact).await?;
     let page = page(
         items,
-        limit(ask)?,
-        &crate::list::tag(ask, "j", "asc"),
+        limit(request)?,
+        &crate::list::tag(request, "j", "asc"),
         |(id, _)| id.to_string(),
     );
     answer::page_of_texts(page.items.into_iter().map(|(_, json)| json), page.next)
 }
 
-pub(crate) async fn act(app: &Arc<App>, ask: Ask) -> Answered<Response<Body>> {
-    let id = match ask.route.op {
-        Op::SweepExtend => extend::extend(app, &ask).await?,
-        _ => jobs::change(app, &ask, true).await?,
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+    let id = match request.route.op {
+        Op::SweepExtend => extend::extend(app, &request).await?,
+        _ => jobs::change(app, &request, true).await?,
     };
     by_id(app, id).await
 }
 
 /// `GET /sweeps/{id}/results`
-pub(crate) async fn results(app: &Arc<App>, ask: &Ask) -> Answered<Response<Body>> {
-    let id = id_of(app, ask).await?;
+pub(crate) async fn results(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = id_of(app, request).await?;
     let beams = app
         .control
         .read(|s| s.job(id).map(|job| Beams::of(app, job)));
     let beams = beams.await.ok_or_else(|| gone(id))?;
-    if ask.prefers(&["application/json", "text/csv"]) != "text/csv" {
+    if request.prefers(&["application/json", "text/csv"]) != "text/csv" {
         return Ok(stream::answer(app, "application/json", |sink| {
             whole::write_completed(beams, sink)
         }));

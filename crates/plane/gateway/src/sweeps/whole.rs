@@ -12,8 +12,8 @@ use prism_types::{JobId, Reason};
 use serde_json::{Map, Value};
 
 use super::{gone, status_of, with_texts};
+use crate::api_error::{Answered, ApiError};
 use crate::app::App;
-use crate::refuse::{Answered, Refusal};
 use crate::stream::{Cut, Gone, Sink};
 use crate::tasks::{self, TaskRow};
 
@@ -321,7 +321,7 @@ pub(super) async fn columns(mut beams: Beams) -> Answered<Columns> {
     while let Some(found) = beams.next().await? {
         if let Some(row) = beams.row(&found) {
             let seen = columns.see(&row);
-            seen.map_err(|why| Refusal::new(Reason::Unsupported, why.to_string()))?;
+            seen.map_err(|why| ApiError::new(Reason::Unsupported, why.to_string()))?;
         }
     }
     Ok(columns)

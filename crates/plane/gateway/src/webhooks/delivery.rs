@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::message;
+use crate::api_error::Answered;
 use crate::app::App;
-use crate::desk::{Desk, Place};
 use crate::events::{self, Wanted};
-use crate::refuse::Answered;
+use crate::leader_router::{LeaderRouter, Place};
 
 /// Messages that are tried side by side; later ones wait in the log.
 const PENDING_MAX: usize = 100;
@@ -31,11 +31,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const STORE_EVERY: Duration = Duration::from_secs(60);
 
 /// Delivers whenever this server leads.
-pub(crate) async fn deliver(desk: Arc<Desk>) {
-    let mut seats = desk.ground.seats.clone();
+pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
+    let mut seats = router.deps.seats.clone();
     loop {
-        if matches!(seats.look(), prism_control::Seat::Here(_))
-            && let Ok(Place::Here(app)) = desk.place().await
+        if matches!(seats.look(), prism_control::LeaderState::Here(_))
+            && let Ok(Place::Here(app)) = router.place().await
         {
             app.stop.run_until_cancelled(supervise(&app)).await;
         }

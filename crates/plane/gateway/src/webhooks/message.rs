@@ -67,7 +67,7 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         .unseal(&hook.namespace, &sealed_as(&hook.name), &hook.sealed)
         .await?;
     let (id, body) = compose(app, hook, event).await?;
-    let time = (crate::desk::now().0 / 1000).to_string();
+    let time = (crate::leader_router::now().0 / 1000).to_string();
     let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
     let signature = STANDARD.encode(hmac::sign(
         &hmac::Key::new(hmac::HMAC_SHA256, &key),

@@ -12,9 +12,9 @@ use prism_state::{Command, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
 pub(crate) use removed::RemovedJobs;
 
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::refuse::{Answered, Refusal};
 use crate::{answer, events, list};
 
 const USUAL_EVENTS: [&str; 5] = [
@@ -67,34 +67,35 @@ fn view(hook: &WebhookRecord) -> WebhookView {
     }
 }
 
-fn wrong(field: &str, why: impl std::fmt::Display) -> Refusal {
-    Refusal::invalid(format!("{field}: {why}")).detail("field", field)
+fn wrong(field: &str, why: impl std::fmt::Display) -> ApiError {
+    ApiError::invalid(format!("{field}: {why}")).detail("field", field)
 }
 
-async fn named(app: &App, ask: &Ask) -> Answered<(Name, Name)> {
+async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, Name)> {
     Ok((
-        app.namespace(ask).await?,
-        ask.param("name")?
+        app.namespace(request).await?,
+        request
+            .param("name")?
             .parse()
             .map_err(|why| wrong("name", why))?,
     ))
 }
 
-async fn find(app: &App, ask: &Ask) -> Answered<WebhookRecord> {
-    let (namespace, name) = named(app, ask).await?;
+async fn find(app: &App, request: &ApiRequest) -> Answered<WebhookRecord> {
+    let (namespace, name) = named(app, request).await?;
     let found = app
         .control
         .read(|s| s.webhook(&namespace, &name).cloned())
         .await;
     found.ok_or_else(|| {
-        Refusal::not_found(format!(
+        ApiError::not_found(format!(
             "there is no webhook {name} in namespace {namespace}"
         ))
     })
 }
 
-pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let filter = list::Filter::of(ask)?;
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let filter = list::Filter::of(request)?;
     let mut all: Vec<_> = app
         .control
         .read(|s| {
@@ -106,11 +107,11 @@ pub(crate) async fn list(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         .await;
     let key = |hook: &WebhookView| format!("{}.{}", hook.namespace, hook.name);
     all.sort_by_key(key);
-    answer::json(&list::slice(ask, all, "w", key)?)
+    answer::json(&list::slice(request, all, "w", key)?)
 }
 
-pub(crate) async fn get(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    answer::json(&view(&find(app, ask).await?))
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    answer::json(&view(&find(app, request).await?))
 }
 
 fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
@@ -142,15 +143,15 @@ fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
 }
 
 /// Checks that whoever asks may have the server call there; answers whether at private addresses too.
-async fn admit(app: &App, ask: &Ask, url: &str) -> Answered<bool> {
+async fn admit(app: &App, request: &ApiRequest, url: &str) -> Answered<bool> {
     let reads = |by: &&crate::auth::Caller| {
         [Noun::Events, Noun::Jobs]
             .iter()
             .all(|noun| by.scope.allows(*noun, Verb::Read))
     };
-    let caller = ask.caller.as_ref().filter(reads);
+    let caller = request.caller.as_ref().filter(reads);
     let caller = caller.ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             Reason::Forbidden,
             "webhooks send event and job data, which this token may not read",
         )
@@ -162,29 +163,29 @@ async fn admit(app: &App, ask: &Ask, url: &str) -> Answered<bool> {
         ));
     }
     let allow_private = caller.role >= Role::Operator && caller.scope.is_everywhere()
-        || app.control.read(|s| ask.may_run_plain(s)).await;
+        || app.control.read(|s| request.may_run_plain(s)).await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
             "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow-plain"
         );
-        return Err(Refusal::new(Reason::Forbidden, why).detail("field", "url"));
+        return Err(ApiError::new(Reason::Forbidden, why).detail("field", "url"));
     }
     Ok(allow_private)
 }
 
-pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    if ask.body.len() > BODY_MAX {
-        return Err(Refusal::invalid(format!(
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    if request.body.len() > BODY_MAX {
+        return Err(ApiError::invalid(format!(
             "a webhook definition must be at most {BODY_MAX} bytes"
         )));
     }
     let ((namespace, name), body) = (
-        named(app, ask).await?,
-        ask.json_without::<WebhookBody>(ONLY_IN_ANSWERS)?,
+        named(app, request).await?,
+        request.json_without::<WebhookBody>(ONLY_IN_ANSWERS)?,
     );
-    if let Some(said) = ask.json::<serde_json::Value>()?["namespace"].as_str()
+    if let Some(said) = request.json::<serde_json::Value>()?["namespace"].as_str()
         && said != namespace.as_str()
-        && ask.query.text("namespace").is_none()
+        && request.query.text("namespace").is_none()
     {
         return Err(wrong(
             "namespace",
@@ -193,10 +194,10 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
     }
     // One that no work can have would hide all.
     prism_spec::parse_sandbox_wire(&answer::line(&serde_json::json!({"labels": body.labels})))?;
-    let (events, allow_private) = (kinds(body.events)?, admit(app, ask, &body.url).await?);
+    let (events, allow_private) = (kinds(body.events)?, admit(app, request, &body.url).await?);
 
     let sealed_as = message::sealed_as(&name);
-    let key = match (&body.secret, find(app, ask).await) {
+    let key = match (&body.secret, find(app, request).await) {
         (Some(secret), _) => message::key_of(secret).ok_or_else(|| {
             wrong(
                 "secret",
@@ -228,7 +229,7 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         labels: body.labels.unwrap_or_default(),
         sealed,
         allow_private,
-        owner: ask
+        owner: request
             .caller
             .as_ref()
             .map(|by| by.name.clone())
@@ -237,23 +238,23 @@ pub(crate) async fn put(app: &App, ask: &Ask) -> Answered<Response<Body>> {
         progress: Default::default(),
     };
 
-    app.propose(ask, Command::SetWebhook(Box::new(record)))
+    app.propose(request, Command::SetWebhook(Box::new(record)))
         .await?;
     answer::json(&WebhookView {
         secret: Some(message::secret_of(&key)),
-        ..view(&find(app, ask).await?)
+        ..view(&find(app, request).await?)
     })
 }
 
-pub(crate) async fn remove(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let (namespace, name) = named(app, ask).await?;
-    app.propose(ask, Command::RemoveWebhook(namespace, name))
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (namespace, name) = named(app, request).await?;
+    app.propose(request, Command::RemoveWebhook(namespace, name))
         .await?;
     Ok(answer::nothing())
 }
 
-pub(crate) async fn test(app: &App, ask: &Ask) -> Answered<Response<Body>> {
-    let hook = find(app, ask).await?;
+pub(crate) async fn test(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let hook = find(app, request).await?;
     // Each holds a thread.
     let _turn = app.locks.turn(format!("test {}", hook.id)).await;
     let event = EventView {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use prism_api::Role;
 use prism_control::{Control, open};
-use prism_gateway::{Gateway, GatewayConfig, Ground, new_token, serve};
+use prism_gateway::{Gateway, GatewayConfig, GatewayDeps, new_token, serve};
 use prism_state::Command;
 use prism_store_kit::FakeStore;
 use prism_types::{Scope, TimeMs, TokenId};
@@ -53,8 +53,8 @@ pub async fn bare(config: GatewayConfig) -> Server {
     tokio::spawn(leader.run(stop.clone()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let ground = Ground::alone(control.clone());
-    let gateway = Gateway::new(address, ground, config, stop.clone());
+    let deps = GatewayDeps::alone(control.clone());
+    let gateway = Gateway::new(address, deps, config, stop.clone());
     tokio::spawn(serve(listener, gateway));
     Server {
         address,

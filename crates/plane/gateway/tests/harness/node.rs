@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_protocol::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
-    NodeFacts, NodeService, Readings, SandboxStatus, SnapshotInfo, Stream, TaskOutcome, ToControl,
+    NodeFacts, NodeRpc, Readings, SandboxStatus, SnapshotInfo, Stream, TaskOutcome, ToControl,
     ToWorker, WorkerEnd, not_found,
 };
 use prism_types::{
@@ -268,7 +268,7 @@ fn now<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
     Box::pin(std::future::ready(value))
 }
 
-impl NodeService for FakeNode {
+impl NodeRpc for FakeNode {
     fn exec(
         &self,
         sandbox: SandboxId,

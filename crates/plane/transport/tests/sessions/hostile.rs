@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_protocol::{NodeService, pair};
+use prism_protocol::{NodeRpc, pair};
 use prism_transport::{WireError, carry_control, carry_worker};
 use proptest::prelude::*;
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};

@@ -51,7 +51,7 @@ fn entry(name: String, size: u64) -> FileEntry {
     }
 }
 
-impl NodeService for Echo {
+impl NodeRpc for Echo {
     fn exec(&self, _: SandboxId, exec: ExecRequest) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
         answer(ExecInfo {
             argv: exec.argv,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::{NodeService, pair};
+use prism_protocol::{NodeRpc, pair};
 use prism_transport::{WireError, carry_control};
 use prism_types::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};

@@ -15,7 +15,7 @@ use prism_sys::{creds, process, stdio};
 
 use super::harden::{self, Who};
 use super::{Context, Named, Place, Stdio, Step, WAKE, pids, program, root};
-use crate::maker;
+use crate::spawner;
 
 /// What the sandbox was like before its first task.
 struct Baseline {
@@ -48,8 +48,8 @@ pub fn init(
         let (null, baseline) = build(ctx, place, launch, socket.as_fd())?;
         Ok((socket, null, baseline))
     });
-    let mut buffer = vec![0; maker::MAX_ORDER];
-    while let Some((index, launch, streams)) = maker::receive_launch(socket.as_fd(), &mut buffer)
+    let mut buffer = vec![0; spawner::MAX_ORDER];
+    while let Some((index, launch, streams)) = spawner::receive_launch(socket.as_fd(), &mut buffer)
         && let Some(entry) = table.get(index)
     {
         let ctx = Context { entry, ..*ctx };

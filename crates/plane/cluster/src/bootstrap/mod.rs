@@ -49,7 +49,7 @@ pub struct Waits {
     pub address: String,
     /// How many servers it expects, itself among them.
     pub expect: u16,
-    /// See [`crate::cohort`].
+    /// See [`crate::bootstrap`].
     pub epoch: u64,
     /// What it is promised to.
     pub promise: Option<Promise>,

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Request, Response};
-use prism_control::{Control, Seat, Seats};
+use prism_control::{Control, LeaderState, Seats};
 use prism_store::{BoxFuture, Store};
 use prism_types::{Reason, TimeMs};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
+use crate::api_error::{Answered, ApiError};
 use crate::app::{App, Common};
 use crate::config::StoreTrouble;
 use crate::forward::Forwarder;
-use crate::refuse::{Answered, Refusal};
 
 /// How long a request waits for somebody to lead.
 const ELECTION: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ pub type Reach =
 
 /// What the gateway stands on.
 #[derive(Clone)]
-pub struct Ground {
+pub struct GatewayDeps {
     /// Who leads.
     pub seats: Seats,
     /// What this server knows.
@@ -42,7 +42,7 @@ pub struct Ground {
     pub reach: Option<Reach>,
 }
 
-impl std::fmt::Debug for Ground {
+impl std::fmt::Debug for GatewayDeps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Ground")
             .field("seats", &self.seats)
@@ -50,7 +50,7 @@ impl std::fmt::Debug for Ground {
     }
 }
 
-impl Ground {
+impl GatewayDeps {
     /// For a server that leads for ever.
     pub fn alone(control: Control) -> Self {
         Self {
@@ -68,27 +68,27 @@ pub(crate) enum Place {
 }
 
 /// See the module.
-pub(crate) struct Desk {
+pub(crate) struct LeaderRouter {
     pub(crate) common: Arc<Common>,
-    pub(crate) ground: Ground,
+    pub(crate) deps: GatewayDeps,
     pub(crate) forwarder: Forwarder,
     pub(crate) stop: CancellationToken,
     current: Mutex<Option<(Control, Arc<App>)>>,
     stale: tokio::sync::Mutex<Option<(Instant, Arc<App>)>>,
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for LeaderRouter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Desk").finish_non_exhaustive()
     }
 }
 
-impl Desk {
-    pub(crate) fn new(common: Common, ground: Ground, stop: CancellationToken) -> Self {
+impl LeaderRouter {
+    pub(crate) fn new(common: Common, deps: GatewayDeps, stop: CancellationToken) -> Self {
         Self {
             common: Arc::new(common),
-            forwarder: Forwarder::new(ground.reach.clone()),
-            ground,
+            forwarder: Forwarder::new(deps.reach.clone()),
+            deps,
             stop,
             current: Mutex::default(),
             stale: tokio::sync::Mutex::default(),
@@ -106,7 +106,7 @@ impl Desk {
         let stop = self.stop.child_token();
         let app = Arc::new(App::new(control.clone(), self.common.clone(), stop.clone()));
         *current = Some((control.clone(), app.clone()));
-        let (seats, all) = (self.ground.seats.clone(), self.stop.clone());
+        let (seats, all) = (self.deps.seats.clone(), self.stop.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = seats.over(&control) => stop.cancel(),
@@ -118,13 +118,13 @@ impl Desk {
 
     /// Who answers; waits for an election that is held now.
     pub(crate) async fn place(&self) -> Answered<Place> {
-        let mut seats = self.ground.seats.clone();
+        let mut seats = self.deps.seats.clone();
         let settled = async {
             loop {
                 match seats.look() {
-                    Seat::Here(control) => return Place::Here(self.app(control)),
-                    Seat::There(address) => return Place::There(address),
-                    Seat::Nowhere => seats.changed().await,
+                    LeaderState::Here(control) => return Place::Here(self.app(control)),
+                    LeaderState::There(address) => return Place::There(address),
+                    LeaderState::Nowhere => seats.changed().await,
                 }
             }
         };
@@ -143,16 +143,16 @@ impl Desk {
     }
 
     /// No server leads, and why.
-    pub(crate) fn nobody(&self) -> Refusal {
+    pub(crate) fn nobody(&self) -> ApiError {
         match self.trouble() {
             None => nobody(),
-            Some(StoreTrouble::Away(why)) => Refusal::new(
+            Some(StoreTrouble::Away(why)) => ApiError::new(
                 Reason::NotLeader,
                 format!("the cluster has no leader: {why}. Running work continues. To read this server's last known state, add ?stale=true"),
             )
             .retryable(),
             Some(StoreTrouble::Full(why)) => {
-                Refusal::new(Reason::Pressure, format!("{why}. Running work continues"))
+                ApiError::new(Reason::Pressure, format!("{why}. Running work continues"))
                     .with_status(507)
                     .retryable()
             }
@@ -160,7 +160,7 @@ impl Desk {
     }
 
     /// Returns when this leader's state is locked by a commit that waits for servers which are gone. All requests would wait with it.
-    pub(crate) async fn without_majority(&self, control: &Control) -> Refusal {
+    pub(crate) async fn without_majority(&self, control: &Control) -> ApiError {
         loop {
             tokio::time::sleep(STALE).await;
             let is_locked = tokio::time::timeout(ELECTION, control.read(|_| ()))
@@ -174,7 +174,7 @@ impl Desk {
 
     /// Whether this server leads now.
     pub(crate) fn leads(&self) -> bool {
-        matches!(self.ground.seats.now(), Seat::Here(_))
+        matches!(self.deps.seats.now(), LeaderState::Here(_))
     }
 
     /// What this server knows without leading.
@@ -185,8 +185,8 @@ impl Desk {
         {
             return Ok(app.clone());
         }
-        let control = prism_control::frozen(self.ground.store.clone()).await;
-        let control = control.map_err(|why| Refusal::new(Reason::Internal, why.to_string()))?;
+        let control = prism_control::frozen(self.deps.store.clone()).await;
+        let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
         let app = App::new(control, self.common.clone(), self.stop.child_token());
         let app = Arc::new(app);
         *stale = Some((Instant::now(), app.clone()));
@@ -197,7 +197,7 @@ impl Desk {
     pub(crate) async fn marked(&self, mut response: Response<Body>) -> Response<Body> {
         let read = self.stale.lock().await.as_ref().map(|(read, _)| *read);
         let age = read.map_or(0, |read| read.elapsed().as_millis());
-        let revision = self.ground.store.status().revision;
+        let revision = self.deps.store.status().revision;
         let mark = format!("age_ms={age}; revision={revision}");
         if let Ok(value) = HeaderValue::from_str(&mark) {
             response.headers_mut().insert("x-prism-stale", value);
@@ -207,8 +207,8 @@ impl Desk {
 }
 
 /// No server leads.
-fn nobody() -> Refusal {
-    Refusal::new(
+fn nobody() -> ApiError {
+    ApiError::new(
         Reason::NotLeader,
         "the cluster has no leader that this server knows of: too few servers can reach each other; nothing was changed, and running work continues. If this server's log shows that it alone is disconnected or rejected, use another server. Otherwise start the servers that are down (with --join if addresses have changed). If a majority is permanently lost, run prismctl server recover. To read this server's last known state, add ?stale=true",
     )

@@ -12,16 +12,16 @@ use crate::{ClusterListener, Dialled};
 
 /// See the module.
 #[derive(Debug)]
-pub struct Judged(Dialled, Arc<Trust>);
+pub struct RevocableConnection(Dialled, Arc<Trust>);
 
 impl ClusterListener {
     /// For a connection that lasts, and over which the state is sent.
-    pub fn judged(&self, dialled: Dialled) -> Judged {
-        Judged(dialled, self.trust.clone())
+    pub fn judged(&self, dialled: Dialled) -> RevocableConnection {
+        RevocableConnection(dialled, self.trust.clone())
     }
 }
 
-impl AsyncRead for Judged {
+impl AsyncRead for RevocableConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -31,7 +31,7 @@ impl AsyncRead for Judged {
     }
 }
 
-impl AsyncWrite for Judged {
+impl AsyncWrite for RevocableConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

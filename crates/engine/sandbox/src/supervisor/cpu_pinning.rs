@@ -14,7 +14,7 @@ use prism_sys::processors;
 use prism_sys::table::Entry;
 use prism_types::MilliCpu;
 
-use super::places::Places;
+use super::cpu_reservations::Places;
 use super::run::{Kind, Run};
 use super::state::Supervisor;
 use crate::cgroup::Driver;
@@ -326,7 +326,7 @@ impl Supervisor {
                 .iter()
                 .for_each(Entry::born_narrow);
         }
-        for pid in self.maker_pids().chain([std::process::id()]) {
+        for pid in self.spawner_pids().chain([std::process::id()]) {
             // One that ends just now needs no place.
             let _ = processors::keep_to(pid, &to);
         }

@@ -22,8 +22,8 @@ const STEP: u64 = 64;
 /// Items read at once.
 const PAGE: usize = 1024;
 
-/// A stopped store. Its directory is locked until this is dropped or [`Remains::recover`] returns.
-pub struct Remains {
+/// A stopped store. Its directory is locked until this is dropped or [`OfflineStore::recover`] returns.
+pub struct OfflineStore {
     opened: Opened,
     membership: Membership,
     server: u64,
@@ -35,7 +35,7 @@ pub struct Remains {
     path: std::path::PathBuf,
 }
 
-impl std::fmt::Debug for Remains {
+impl std::fmt::Debug for OfflineStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Remains")
             .field("server", &self.server)
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Remains {
 ///
 /// # Errors
 /// When there is no store, it is in use, of another server or of a newer version, or damaged.
-pub fn remains(dir: &Path, server: u64) -> BoxFuture<'_, Result<Remains, OpenError>> {
+pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStore, OpenError>> {
     Box::pin(async move {
         let format = dir.join("format");
         if !format.exists() {
@@ -68,7 +68,7 @@ pub fn remains(dir: &Path, server: u64) -> BoxFuture<'_, Result<Remains, OpenErr
             leader_id: LeaderId::new(0, 0),
             index: 0,
         };
-        let mut remains = Remains {
+        let mut remains = OfflineStore {
             membership: opened.machine.membership.clone(),
             server,
             vote: Vote {
@@ -101,7 +101,7 @@ fn newest(dir: &Path) -> Option<SystemTime> {
         .max()
 }
 
-impl Remains {
+impl OfflineStore {
     /// Applies all entries after the snapshot to the table in memory.
     async fn replay(&mut self) -> Result<(), OpenError> {
         let failed = |e: std::io::Error| consensus(&self.path, &e);

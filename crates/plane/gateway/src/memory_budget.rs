@@ -7,7 +7,7 @@ use std::time::Duration;
 use prism_types::{Millis, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::refuse::{Answered, Refusal};
+use crate::api_error::{Answered, ApiError};
 
 /// Bytes of one permit.
 const UNIT: usize = 1 << 10;
@@ -16,7 +16,7 @@ const AGAIN: Millis = Millis(2_000);
 
 /// Room of a size.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct MemoryBudget {
     what: &'static str,
     units: Arc<Semaphore>,
     most: u32,
@@ -46,7 +46,7 @@ impl Taken {
     }
 }
 
-impl Room {
+impl MemoryBudget {
     /// Room for so many bytes of `what`.
     pub(crate) fn new(what: &'static str, bytes: usize, wait: Duration) -> Self {
         let most = units(bytes).max(1);
@@ -77,13 +77,13 @@ impl Room {
         taken.ok().map(|permit| Taken(Some(permit)))
     }
 
-    fn full(&self) -> Refusal {
+    fn full(&self) -> ApiError {
         let message = format!(
             "the server has no memory left for {}: other requests are using the {} MiB budget; nothing was changed, try again later",
             self.what,
             (self.most as usize * UNIT) >> 20
         );
-        let mut refusal = Refusal::new(Reason::Overloaded, message).retryable();
+        let mut refusal = ApiError::new(Reason::Overloaded, message).retryable();
         refusal.rejection.retry_after = Some(AGAIN);
         refusal
     }

@@ -9,55 +9,55 @@ use crate::{
 };
 
 /// A record whose second form is written now, and whose first is still read.
-pub(crate) trait Renewed: Serialize + DeserializeOwned {
+pub(crate) trait LegacyRecord: Serialize + DeserializeOwned {
     /// Reads its first form.
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
 }
 
 /// Before audit.
-impl Renewed for MetaRecord {
+impl LegacyRecord for MetaRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
 /// Before draining.
-impl Renewed for NodeRecord {
+impl LegacyRecord for NodeRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
 /// Before sweeps could finish early.
-impl Renewed for SweepRecord {
+impl LegacyRecord for SweepRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
 }
 
 /// Before searches that learn.
-impl Renewed for BeamRecord {
+impl LegacyRecord for BeamRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
 }
 
 /// Before earlier roots were kept.
-impl Renewed for RotationRecord {
+impl LegacyRecord for RotationRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
 /// Before it had a rule for keeping, and an identity beside its name.
-impl Renewed for crate::NamespaceRecord {
+impl LegacyRecord for crate::NamespaceRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 3)
     }
 }
 
 /// Before namespaces and audit.
-impl Renewed for EventRecord {
+impl LegacyRecord for EventRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
@@ -74,7 +74,7 @@ struct FirstToken {
     expires: Option<TimeMs>,
 }
 
-impl Renewed for TokenRecord {
+impl LegacyRecord for TokenRecord {
     fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let old = FirstToken::deserialize(from)?;
         Ok(Self {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, Seat};
+use prism_control::{Control, LeaderState};
 use prism_pki::{Peer, Role};
 use prism_state::{Command, ServerRecord, State};
 use prism_store::BoxFuture;
@@ -19,7 +19,7 @@ const ASKING: Duration = Duration::from_secs(1);
 
 /// What a server knows of where it and the others are.
 #[derive(Debug)]
-pub(crate) struct Whereabouts(Mutex<Known>);
+pub(crate) struct ServerAddresses(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -34,7 +34,7 @@ struct Known {
     asked_by_itself: u64,
 }
 
-impl Whereabouts {
+impl ServerAddresses {
     /// Of a server at this address that knows no other yet.
     pub(crate) fn new(address: &str) -> Self {
         Self(Mutex::new(Known {
@@ -147,11 +147,11 @@ impl ClusterListener {
             if known.contains(&self.links.address) {
                 return None;
             }
-            let before = self.whereabouts.known().asked_by_itself;
+            let before = self.server_addresses.known().asked_by_itself;
             let answers = self.ask_each(known).join_all().await.into_iter();
             let (address, ..) = answers.flatten().find(|(_, id, _)| *id == me)?;
             // Its former address may lead here too.
-            (self.whereabouts.known().asked_by_itself == before).then_some(address)
+            (self.server_addresses.known().asked_by_itself == before).then_some(address)
         })
     }
 
@@ -187,7 +187,7 @@ impl ClusterListener {
     ) -> BoxFuture<'a, Result<Directions, MemberError>> {
         Box::pin(async move {
             let mut dialled = self.dial(address, alpn::WHERE).await?;
-            self.whereabouts
+            self.server_addresses
                 .known()
                 .met
                 .insert(dialled.peer.holder.id, address.to_owned());
@@ -202,7 +202,7 @@ impl ClusterListener {
     /// Takes over which servers there are. Workers hear of them when they come, so those that came before one was added or has moved are to
     /// come again, a few at a time; says whether any were.
     pub(crate) fn set_servers(&self, servers: &[ServerRecord], leaving: &[&ServerRecord]) -> bool {
-        let mut known = self.whereabouts.known();
+        let mut known = self.server_addresses.known();
         if servers
             .iter()
             .any(|s| !known.addresses.contains(&s.address))
@@ -226,13 +226,17 @@ impl ClusterListener {
 
     /// The node of a server.
     pub fn server(&self, number: u64) -> Option<NodeId> {
-        self.whereabouts.known().by_number.get(&number).copied()
+        self.server_addresses
+            .known()
+            .by_number
+            .get(&number)
+            .copied()
     }
 
     /// Where this server has met another last.
     pub fn moved(&self, number: u64) -> Option<String> {
         let id = self.server(number)?;
-        self.whereabouts.known().met.get(&id).cloned()
+        self.server_addresses.known().met.get(&id).cloned()
     }
 
     /// Who leads; a server that says where it is now is found there from now on.
@@ -240,15 +244,15 @@ impl ClusterListener {
         let seat = self.links.seats.now();
         let mut again = false;
         if peer.holder.id == self.me().node {
-            self.whereabouts.known().asked_by_itself += 1;
+            self.server_addresses.known().asked_by_itself += 1;
         }
         if let (Some(address), Role::Server) = (&asked.address, peer.holder.role) {
-            self.whereabouts
+            self.server_addresses
                 .known()
                 .met
                 .insert(peer.holder.id, address.clone());
         }
-        if let (Seat::Here(control), Role::Server) = (&seat, peer.holder.role) {
+        if let (LeaderState::Here(control), Role::Server) = (&seat, peer.holder.role) {
             let id = peer.holder.id;
 
             let is_new = |s: &State| {
@@ -269,18 +273,18 @@ impl ClusterListener {
         }
         let leads = match seat {
             // Whoever leads next is to be told, and would not be if this one said that it leads.
-            Seat::Here(_) if again => Leads::Nobody,
-            Seat::Here(_) => Leads::Me,
-            Seat::There(address) => Leads::Other(address),
-            Seat::Nowhere => Leads::Nobody,
+            LeaderState::Here(_) if again => Leads::Nobody,
+            LeaderState::Here(_) => Leads::Me,
+            LeaderState::There(address) => Leads::Other(address),
+            LeaderState::Nowhere => Leads::Nobody,
         };
-        let servers = self.whereabouts.known().addresses.clone();
+        let servers = self.server_addresses.known().addresses.clone();
         Directions { leads, servers }
     }
 
     /// Servers, as far as this one knows, but for itself.
     pub(crate) fn other_servers(&self) -> Vec<String> {
-        let known = self.whereabouts.known();
+        let known = self.server_addresses.known();
         let others = known.addresses.iter().filter(|s| **s != self.links.address);
         others.cloned().collect()
     }

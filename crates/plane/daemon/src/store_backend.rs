@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 use crate::error::NodeError;
 use crate::members::Opening;
 use crate::on_etcd::{EtcdTurns, OnEtcd, kept};
-use crate::way::Way;
-use crate::{NodeConfig, outcast, servers};
+use crate::peer_dialer::PeerDialer;
+use crate::{NodeConfig, removed_server, servers};
 
 /// Between two attempts to take a leadership that consensus gives.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -69,7 +69,7 @@ impl Turns {
 
 /// See the module.
 #[derive(Clone, Debug)]
-pub(crate) enum Keeper {
+pub(crate) enum StoreBackend {
     Raft(Arc<RaftStore>),
     Etcd(Arc<OnEtcd>),
 }
@@ -94,12 +94,12 @@ pub(crate) fn fits(data: &Path, config: &NodeConfig) -> Result<(), NodeError> {
     }
 }
 
-impl Keeper {
+impl StoreBackend {
     /// Opens what the configuration names.
     pub(crate) async fn open(
         config: &NodeConfig,
         opening: &mut Opening,
-        way: &Way,
+        peer_dialer: &PeerDialer,
     ) -> Result<Self, NodeError> {
         if let Some(etcd) = &config.etcd {
             let mut etcd = etcd.clone();
@@ -112,10 +112,10 @@ impl Keeper {
             settings.election_timeout_ms = timeout.0;
         }
         settings.bootstrap = opening.founds;
-        settings.dial = Some(Arc::new(way.clone()));
+        settings.dial = Some(Arc::new(peer_dialer.clone()));
         // Its lock keeps a second node out of the directory before anything else is touched.
         let store = prism_raft::open(settings).await.map_err(NodeError::Store)?;
-        way.follow(store.standing());
+        peer_dialer.follow(store.standing());
         Ok(Self::Raft(store))
     }
 
@@ -196,25 +196,35 @@ impl Keeper {
     }
 
     /// Follows who the servers are, until it is told to stop.
-    pub(crate) fn tend(&self, seats: Seats, way: Way, stop: CancellationToken) -> JoinHandle<()> {
+    pub(crate) fn tend(
+        &self,
+        seats: Seats,
+        peer_dialer: PeerDialer,
+        stop: CancellationToken,
+    ) -> JoinHandle<()> {
         match self {
             Self::Raft(store) => {
                 let (store, number) = (store.clone(), store.number());
-                tokio::spawn(servers::tend(store, (seats, way), number, stop))
+                tokio::spawn(servers::tend(store, (seats, peer_dialer), number, stop))
             }
-            Self::Etcd(on) => tokio::spawn(on.clone().tend(seats, way, stop)),
+            Self::Etcd(on) => tokio::spawn(on.clone().tend(seats, peer_dialer, stop)),
         }
     }
 
     /// Until this server is told that the cluster goes on without it. Beneath an etcd it learns that from the state.
-    pub(crate) fn outcast(
+    pub(crate) fn wait_until_removed(
         &self,
         seats: Seats,
-        way: Way,
+        peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) -> BoxFuture<'static, ControlError> {
         match self {
-            Self::Raft(store) => Box::pin(outcast::watch(store.clone(), seats, way, stop)),
+            Self::Raft(store) => Box::pin(removed_server::watch(
+                store.clone(),
+                seats,
+                peer_dialer,
+                stop,
+            )),
             Self::Etcd(on) => Box::pin(on.clone().taken_out()),
         }
     }

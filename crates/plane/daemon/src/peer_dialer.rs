@@ -6,21 +6,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prism_cluster::{ClusterListener, Directions, Leads, MemberError};
-use prism_gateway::{Ground, Reach};
+use prism_gateway::{GatewayDeps, Reach};
 use prism_raft::{Dial, Pipe, Standing};
 use prism_store::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::error::NodeError;
-use crate::keeper::Keeper;
+use crate::store_backend::StoreBackend;
 
 /// How long the others are waited for once a server has answered.
 const STRAGGLERS: Duration = Duration::from_secs(2);
 
 /// See the module.
 #[derive(Clone, Debug)]
-pub(crate) struct Way(
+pub(crate) struct PeerDialer(
     Arc<OnceLock<Arc<ClusterListener>>>,
     /// Where the servers are now.
     Arc<OnceLock<watch::Receiver<Standing>>>,
@@ -28,7 +28,7 @@ pub(crate) struct Way(
     Arc<[String]>,
 );
 
-impl Way {
+impl PeerDialer {
     pub(crate) fn new(told: &[String]) -> Self {
         Self(Arc::default(), Arc::default(), told.into())
     }
@@ -38,8 +38,8 @@ impl Way {
     }
 
     /// What the gateway stands on.
-    pub(crate) fn ground(&self, seats: &prism_control::Seats, store: &Keeper) -> Ground {
-        Ground {
+    pub(crate) fn deps(&self, seats: &prism_control::Seats, store: &StoreBackend) -> GatewayDeps {
+        GatewayDeps {
             seats: seats.clone(),
             store: store.store(),
             reach: Some(self.reach()),
@@ -53,7 +53,7 @@ impl Way {
     pub(crate) async fn open_unless_copy(
         &self,
         listener: &Arc<ClusterListener>,
-        store: &Keeper,
+        store: &StoreBackend,
     ) -> Result<(), NodeError> {
         if let Some(address) = listener.copy_at(store.others(self.told().iter())).await {
             return Err(runs_at(&address));
@@ -88,11 +88,11 @@ impl Way {
 
     /// For requests to the API.
     fn reach(&self) -> Reach {
-        let way = self.clone();
+        let peer_dialer = self.clone();
         Arc::new(move |address| {
-            let way = way.clone();
+            let peer_dialer = peer_dialer.clone();
             Box::pin(async move {
-                let dialled = way.there()?.dial_api(&address).await;
+                let dialled = peer_dialer.there()?.dial_api(&address).await;
                 let stream = dialled.map_err(io::Error::other)?.stream;
                 Ok(Box::new(stream) as Box<dyn prism_gateway::Pipe>)
             })
@@ -148,7 +148,7 @@ pub(crate) async fn introduce(
             }
             Ok(Leads::Nobody) => patience = Some(STRAGGLERS),
             Err(MemberError::KeptOut { address }) => {
-                return Err(crate::outcast::told(listener, &address.to_string()));
+                return Err(crate::removed_server::told(listener, &address.to_string()));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
                 tracing::warn!(%why, "cannot ask an untrusted server for the leader; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")
@@ -161,12 +161,12 @@ pub(crate) async fn introduce(
     Ok(None)
 }
 
-impl Dial for Way {
+impl Dial for PeerDialer {
     fn dial(&self, server: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Pipe>>> {
         let address = self.now(server).unwrap_or_else(|| address.to_owned());
-        let way = self.clone();
+        let peer_dialer = self.clone();
         Box::pin(async move {
-            let listener = way.there()?;
+            let listener = peer_dialer.there()?;
             // A server that has moved may be the one without whose vote no configuration says so.
             let moved = listener.moved(server).filter(|said| *said != address);
             let mut dialled = listener.dial_raft(moved.as_ref().unwrap_or(&address)).await;

@@ -3,20 +3,20 @@
 
 use bytes::Bytes;
 use prism_api::{Role, Route};
-use prism_state::{Actor, IdempotencyKey, Origin, Sight};
+use prism_state::{Actor, IdempotencyKey, Origin, Visibility};
 use prism_types::{Name, Reason, nearest};
 use serde::de::DeserializeOwned;
 
 use crate::accept;
+use crate::api_error::{Answered, ApiError};
 use crate::auth::Caller;
 use crate::effect::Effect;
+use crate::memory_budget::Taken;
 use crate::query::Query;
-use crate::refuse::{Answered, Refusal};
-use crate::room::Taken;
 
 /// A checked request.
 #[derive(Debug)]
-pub(crate) struct Ask {
+pub(crate) struct ApiRequest {
     pub(crate) route: &'static Route,
     pub(crate) params: Vec<(String, String)>,
     pub(crate) query: Query,
@@ -35,11 +35,11 @@ pub(crate) struct Ask {
     pub(crate) headers: axum::http::HeaderMap,
 }
 
-impl Ask {
+impl ApiRequest {
     /// Which namespaces there are for whoever asks, and where they look names up.
-    pub(crate) fn sight(&self) -> Sight {
+    pub(crate) fn visibility(&self) -> Visibility {
         let scope = self.caller.as_ref().map(|caller| &caller.scope);
-        Sight {
+        Visibility {
             only: scope.and_then(|scope| scope.namespaces.clone()),
             within: self.query.text("namespace").and_then(|n| n.parse().ok()),
         }
@@ -67,7 +67,7 @@ impl Ask {
         let why = format!(
             "{text:?} is in namespace {namespace}, not in the default namespace: pass --namespace {namespace}, or use its id, {id}"
         );
-        Err(Refusal::new(Reason::Conflict, why))
+        Err(ApiError::new(Reason::Conflict, why))
     }
 
     /// Whether whoever asks has the right to work that reaches a machine itself.
@@ -98,7 +98,7 @@ impl Ask {
         let found = self.params.iter().find(|(n, _)| n == name);
         let text = found.map(|(_, v)| v.as_str()).unwrap_or_default();
         if text.is_empty() || text.len() > 200 || text.chars().any(char::is_control) {
-            return Err(Refusal::not_found(format!(
+            return Err(ApiError::not_found(format!(
                 "{:?} is not an id or name",
                 text.chars().take(80).collect::<String>()
             )));
@@ -120,14 +120,14 @@ impl Ask {
 
     fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> Answered<T> {
         if body.is_empty() {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "{} {} needs a JSON body",
                 self.route.method, self.route.path
             )));
         }
         // serde would take a list for the fields in their order.
         if body.trim_ascii_start().starts_with(b"[") {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "the request body is a list; expected a JSON object",
             ));
         }
@@ -135,7 +135,7 @@ impl Ask {
             let text = e.to_string();
             let near = near_miss(&text);
             let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
-            let refusal = Refusal::invalid(format!("invalid request body: {text}{hint}"))
+            let refusal = ApiError::invalid(format!("invalid request body: {text}{hint}"))
                 .detail("line", e.line())
                 .detail("column", e.column());
             match near {
@@ -157,7 +157,7 @@ impl Ask {
             } else {
                 format!("; its query parameters are {}", names.join(", "))
             };
-            Err(Refusal::new(
+            Err(ApiError::new(
                 Reason::Invalid,
                 format!(
                     "{} {} takes no body{hint}",

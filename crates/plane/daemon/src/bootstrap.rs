@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use prism_cluster::cohort::{Belongs, Cohort, Kept, Step, Waits, decide};
+use prism_cluster::bootstrap::{Belongs, Cohort, Kept, Step, Waits, decide};
 use prism_cluster::{MemberError, Membership};
 use prism_control::Seats;
 use prism_pki::{CommonToken, Pin};
@@ -245,7 +245,7 @@ pub(crate) async fn admit(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prism_cluster::cohort::Promise;
+    use prism_cluster::bootstrap::Promise;
     use prism_types::NodeId;
 
     #[test]

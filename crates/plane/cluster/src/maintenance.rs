@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, Seat};
+use prism_control::{Control, LeaderState};
 use prism_pki::{Denied, Fingerprint};
-use prism_state::{ServerRecord, State, Whom};
+use prism_state::{DenyTarget, ServerRecord, State};
 use prism_store::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
@@ -26,8 +26,8 @@ fn kept_out(state: &State) -> (Denied, Vec<ServerRecord>, Vec<ServerRecord>) {
     let mut denied = Denied::default();
     for record in state.denied() {
         match record.whom {
-            Whom::Node(id) => denied.nodes.insert(id),
-            Whom::Certificate(sha) => denied.certificates.insert(Fingerprint(sha)),
+            DenyTarget::Node(id) => denied.nodes.insert(id),
+            DenyTarget::Certificate(sha) => denied.certificates.insert(Fingerprint(sha)),
         };
     }
     (
@@ -58,7 +58,7 @@ impl ClusterListener {
             }
             loop {
                 let here = match seats.look() {
-                    Seat::Here(control) => Some(control),
+                    LeaderState::Here(control) => Some(control),
                     _ => None,
                 };
                 let mut admission = here.as_ref().map(Control::admission_changed);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::ClusterListener;
-use prism_control::{ControlError, Seat, Seats};
+use prism_control::{ControlError, LeaderState, Seats};
 use prism_raft::RaftStore;
 use tokio_util::sync::CancellationToken;
 
+use crate::peer_dialer::PeerDialer;
 use crate::servers;
-use crate::way::Way;
 
 /// How often the servers that say nothing are asked.
 const ASK: Duration = Duration::from_secs(1);
@@ -26,11 +26,11 @@ pub(crate) fn told(listener: &ClusterListener, address: &str) -> String {
 }
 
 /// Those to be asked: all others while nobody leads, which also tells them where this server is; the silent ones while it does.
-fn silent(store: &RaftStore, seat: &Seat, way: &Way) -> Vec<String> {
+fn silent(store: &RaftStore, seat: &LeaderState, peer_dialer: &PeerDialer) -> Vec<String> {
     match seat {
-        Seat::Nowhere => servers::others(store, way.told().iter()),
-        Seat::There(_) => Vec::new(),
-        Seat::Here(_) => {
+        LeaderState::Nowhere => servers::others(store, peer_dialer.told().iter()),
+        LeaderState::There(_) => Vec::new(),
+        LeaderState::Here(_) => {
             let progress = store.progress();
             let heard = |number| {
                 let of = progress.iter().find(|p| p.number == number);
@@ -51,7 +51,7 @@ fn silent(store: &RaftStore, seat: &Seat, way: &Way) -> Vec<String> {
 pub(crate) async fn watch(
     store: Arc<RaftStore>,
     seats: Seats,
-    way: Way,
+    peer_dialer: PeerDialer,
     stop: CancellationToken,
 ) -> ControlError {
     loop {
@@ -59,11 +59,11 @@ pub(crate) async fn watch(
             () = tokio::time::sleep(ASK) => {}
             () = stop.cancelled() => std::future::pending().await,
         }
-        let Some(listener) = way.listener() else {
+        let Some(listener) = peer_dialer.listener() else {
             continue;
         };
-        let ask = silent(&store, &seats.now(), &way);
-        if let Err(why) = crate::way::introduce(&listener, ask).await {
+        let ask = silent(&store, &seats.now(), &peer_dialer);
+        if let Err(why) = crate::peer_dialer::introduce(&listener, ask).await {
             return ControlError::TakenOut(why);
         }
     }

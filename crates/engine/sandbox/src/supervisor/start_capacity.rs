@@ -99,9 +99,9 @@ impl Supervisor {
         }
         let (live, coming) = self.processes();
         let of_account = account.map_or(u64::MAX, |most| (most - most / 16).saturating_sub(live));
-        let makers = preparing_at_once().saturating_sub(self.maker_pids().count()) as u64;
+        let spawners = preparing_at_once().saturating_sub(self.spawner_pids().count()) as u64;
         let free = of_account.min(groups.unwrap_or(u64::MAX));
-        Some(free.saturating_sub(coming + makers))
+        Some(free.saturating_sub(coming + spawners))
     }
 
     /// Processes and threads of this account, and how many more its runs are about to start.

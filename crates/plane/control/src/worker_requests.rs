@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeService, ToWorker, Want};
+use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeRpc, ToWorker, Want};
 use prism_types::NodeId;
 
 use crate::Control;
@@ -19,7 +19,7 @@ pub struct DataNode {
     /// Whether it is a server's.
     pub is_server: bool,
     /// How it is reached.
-    pub service: Arc<dyn NodeService>,
+    pub service: Arc<dyn NodeRpc>,
 }
 
 impl std::fmt::Debug for DataNode {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 /// Why a request is not answered with success.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub(crate) rejection: Rejection,
     pub(crate) status: u16,
     pub(crate) cause: Option<FailureCause>,
@@ -18,9 +18,9 @@ pub(crate) struct Refusal {
 }
 
 /// What a handler answers with.
-pub(crate) type Answered<T> = Result<T, Refusal>;
+pub(crate) type Answered<T> = Result<T, ApiError>;
 
-impl Refusal {
+impl ApiError {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Rejection::new(reason, message).into()
     }
@@ -94,7 +94,7 @@ impl Refusal {
     }
 }
 
-impl From<Rejection> for Refusal {
+impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         Self {
             // Without an answer there is no status of the reason's own.
@@ -112,7 +112,7 @@ impl From<Rejection> for Refusal {
     }
 }
 
-impl From<StoreError> for Refusal {
+impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
         let refusal = Self::new(
             Reason::NotLeader,
@@ -126,7 +126,7 @@ impl From<StoreError> for Refusal {
     }
 }
 
-impl From<Corrupt> for Refusal {
+impl From<Corrupt> for ApiError {
     fn from(error: Corrupt) -> Self {
         Self::new(
             Reason::Internal,

@@ -9,7 +9,7 @@ use crate::Control;
 
 /// Who leads.
 #[derive(Clone, Debug)]
-pub enum Seat {
+pub enum LeaderState {
     /// This server.
     Here(Control),
     /// Another, to which members come at this address.
@@ -21,21 +21,21 @@ pub enum Seat {
 /// Follows who leads. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Seats {
-    seat: watch::Receiver<Seat>,
+    seat: watch::Receiver<LeaderState>,
     /// For a seat that never changes.
-    _kept: Option<Arc<watch::Sender<Seat>>>,
+    _kept: Option<Arc<watch::Sender<LeaderState>>>,
 }
 
 impl Seats {
     /// What tells who leads, and those who follow it.
-    pub fn new() -> (watch::Sender<Seat>, Self) {
-        let (sender, seat) = watch::channel(Seat::Nowhere);
+    pub fn new() -> (watch::Sender<LeaderState>, Self) {
+        let (sender, seat) = watch::channel(LeaderState::Nowhere);
         (sender, Self { seat, _kept: None })
     }
 
     /// A server that leads for ever.
     pub fn fixed(control: Control) -> Self {
-        let (sender, seat) = watch::channel(Seat::Here(control));
+        let (sender, seat) = watch::channel(LeaderState::Here(control));
         Self {
             seat,
             _kept: Some(Arc::new(sender)),
@@ -43,20 +43,20 @@ impl Seats {
     }
 
     /// Who leads now.
-    pub fn now(&self) -> Seat {
+    pub fn now(&self) -> LeaderState {
         self.seat.borrow().clone()
     }
 
     /// The leader, if it is this server.
     pub fn here(&self) -> Option<Control> {
         match &*self.seat.borrow() {
-            Seat::Here(control) => Some(control.clone()),
+            LeaderState::Here(control) => Some(control.clone()),
             _ => None,
         }
     }
 
     /// Who leads now, and from when on [`Seats::changed`] counts.
-    pub fn look(&mut self) -> Seat {
+    pub fn look(&mut self) -> LeaderState {
         self.seat.borrow_and_update().clone()
     }
 
@@ -70,7 +70,7 @@ impl Seats {
     /// Waits until this server leads.
     pub async fn control(&mut self) -> Control {
         loop {
-            if let Seat::Here(control) = self.look() {
+            if let LeaderState::Here(control) = self.look() {
                 return control;
             }
             self.changed().await;
@@ -82,9 +82,9 @@ impl Seats {
         let mut seats = self.clone();
         loop {
             match seats.look() {
-                Seat::Nowhere => {}
-                Seat::There(now) if now == leader => {}
-                Seat::Here(_) | Seat::There(_) => return,
+                LeaderState::Nowhere => {}
+                LeaderState::There(now) if now == leader => {}
+                LeaderState::Here(_) | LeaderState::There(_) => return,
             }
             seats.changed().await;
         }
@@ -95,7 +95,7 @@ impl Seats {
         let mut seats = self.clone();
         loop {
             match seats.look() {
-                Seat::Here(now) if now.is(control) => {}
+                LeaderState::Here(now) if now.is(control) => {}
                 _ => return,
             }
             seats.changed().await;

@@ -14,14 +14,14 @@ const NAMED_MAX: usize = 6;
 
 /// Which namespaces somebody sees, and where names are looked up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sight {
+pub struct Visibility {
     /// Only these; all of them if `None`.
     pub only: Option<BTreeSet<Name>>,
     /// Names are looked up here alone. Ids say themselves what they mean.
     pub within: Option<Name>,
 }
 
-impl Sight {
+impl Visibility {
     /// Of one who sees everything.
     pub fn everything() -> Self {
         Self::default()
@@ -71,10 +71,10 @@ impl State {
     ///
     /// # Errors
     /// Those of [`State::job_called`]; and when there is none: the message says what became of it, or suggests the nearest name.
-    pub fn find_job(&self, text: &str, sight: &Sight) -> Result<&Job, Rejection> {
-        self.job_called(text, sight)?.ok_or_else(|| {
-            let removed = self.find_removed("job", text, sight);
-            let unknown = || not_found("job", text, self.job_names(sight));
+    pub fn find_job(&self, text: &str, visibility: &Visibility) -> Result<&Job, Rejection> {
+        self.job_called(text, visibility)?.ok_or_else(|| {
+            let removed = self.find_removed("job", text, visibility);
+            let unknown = || not_found("job", text, self.job_names(visibility));
             removed.map_or_else(unknown, RemovedRecord::rejection)
         })
     }
@@ -83,9 +83,13 @@ impl State {
     ///
     /// # Errors
     /// When no namespace was said and several have the name, unless the last of all is in `default`, where work goes that names none.
-    pub fn job_called(&self, text: &str, sight: &Sight) -> Result<Option<&Job>, Rejection> {
+    pub fn job_called(
+        &self,
+        text: &str,
+        visibility: &Visibility,
+    ) -> Result<Option<&Job>, Rejection> {
         let by_id = text.parse().ok().and_then(|id| self.jobs.get(&id));
-        if let Some(job) = by_id.filter(|job| sight.sees(&job.spec.namespace)) {
+        if let Some(job) = by_id.filter(|job| visibility.sees(&job.spec.namespace)) {
             return Ok(Some(job));
         }
         let named = text
@@ -96,7 +100,7 @@ impl State {
             named
                 .into_iter()
                 .flatten()
-                .filter(|(space, _)| sight.looks_in(space))
+                .filter(|(space, _)| visibility.looks_in(space))
         };
         let last = here().flat_map(|(_, ids)| ids.iter().rev().take(REOPENED_MAX));
         let began = |job: &&Job| {
@@ -107,8 +111,8 @@ impl State {
         let mut spaces: Vec<&str> = here().map(|(space, _)| space.as_str()).collect();
         // Who means a job of `default` that was removed is not to be shown another team's.
         let default = default_name();
-        if spaces.len() == 1 && spaces[0] != "default" && sight.looks_in(&default) {
-            let removed = self.find_removed("job", text, &Sight::of(&default));
+        if spaces.len() == 1 && spaces[0] != "default" && visibility.looks_in(&default) {
+            let removed = self.find_removed("job", text, &Visibility::of(&default));
             spaces.extend(removed.map(|_| "default (removed)"));
         }
         if spaces.len() < 2 || last.is_some_and(|job| job.spec.namespace == default) {
@@ -124,15 +128,15 @@ impl State {
 
     /// A job of a namespace by id, or the latest of a name there.
     pub(crate) fn job_in(&self, namespace: &Name, text: &str) -> Option<&Job> {
-        self.job_called(text, &Sight::of(namespace)).ok()?
+        self.job_called(text, &Visibility::of(namespace)).ok()?
     }
 
     /// The names of the newest jobs: comparing with all would hold everybody up.
-    fn job_names<'a>(&'a self, sight: &'a Sight) -> BTreeSet<&'a str> {
+    fn job_names<'a>(&'a self, visibility: &'a Visibility) -> BTreeSet<&'a str> {
         let here = self
             .jobs()
             .rev()
-            .filter(|job| sight.looks_in(&job.spec.namespace));
+            .filter(|job| visibility.looks_in(&job.spec.namespace));
         here.take(SUGGESTED_MAX)
             .map(|job| job.spec.name.as_str())
             .collect()
@@ -174,15 +178,19 @@ impl State {
     ///
     /// # Errors
     /// When there is none (the message suggests the nearest name), or when several namespaces have one of that name.
-    pub fn find_sandbox(&self, text: &str, sight: &Sight) -> Result<&SandboxRecord, Rejection> {
+    pub fn find_sandbox(
+        &self,
+        text: &str,
+        visibility: &Visibility,
+    ) -> Result<&SandboxRecord, Rejection> {
         let by_id = text.parse().ok().and_then(|id| self.sandboxes.get(&id));
-        if let Some(sandbox) = by_id.filter(|s| sight.sees(&s.spec.namespace)) {
+        if let Some(sandbox) = by_id.filter(|s| visibility.sees(&s.spec.namespace)) {
             return Ok(sandbox);
         }
         let named = text.parse::<Name>().ok();
         let named = named.and_then(|name| self.index.sandbox_by_name.get(&name));
         let named = named.into_iter().flatten();
-        let mut here = named.filter(|(space, _)| sight.looks_in(space));
+        let mut here = named.filter(|(space, _)| visibility.looks_in(space));
         match (here.next(), here.next()) {
             (Some((_, id)), None) => self.sandboxes.get(id),
             (Some((one, _)), Some((other, _))) => {
@@ -193,7 +201,7 @@ impl State {
             }
             (None, _) => None,
         }
-        .ok_or_else(|| match self.last_sandbox(text, sight) {
+        .ok_or_else(|| match self.last_sandbox(text, visibility) {
             Some(over) if over.is_kept() => {
                 let (state, why) = (over.state, &over.message);
                 let text = format!("no sandbox {text:?} is active; the last one with that name is {state} ({why}), and its files are kept: prismctl sandbox start {text}");
@@ -210,9 +218,9 @@ impl State {
                 let text = format!("no sandbox {text:?} is active; the last one with that name is {state}: see prismctl explain {id}");
                 Rejection::new(Reason::NotFound, text)
             }
-            None => match self.find_removed("sandbox", text, sight) {
+            None => match self.find_removed("sandbox", text, visibility) {
                 Some(removed) => removed.rejection(),
-                None => not_found("sandbox", text, sight.known(&self.index.sandbox_by_name)),
+                None => not_found("sandbox", text, visibility.known(&self.index.sandbox_by_name)),
             },
         })
     }
@@ -224,9 +232,9 @@ impl State {
     pub fn find_kept_sandbox(
         &self,
         text: &str,
-        sight: &Sight,
+        visibility: &Visibility,
     ) -> Result<&SandboxRecord, Rejection> {
-        self.find_sandbox(text, sight).or_else(|none| {
+        self.find_sandbox(text, visibility).or_else(|none| {
             let has_files =
                 |s: &SandboxRecord| s.is_kept() || !s.state.is_final() && !s.is_deleted();
             // A name never goes back to an earlier holder: a repeated removal would take that one too.
@@ -236,7 +244,7 @@ impl State {
                     .name
                     .as_ref()
                     .is_some_and(|name| name.as_str() == text)
-                    && sight.looks_in(&s.spec.namespace)
+                    && visibility.looks_in(&s.spec.namespace)
                     && seen.insert(s.spec.namespace.clone())
                     && has_files(s)
             });
@@ -248,10 +256,11 @@ impl State {
     }
 
     /// The newest sandbox of a name, over or not.
-    pub fn last_sandbox(&self, name: &str, sight: &Sight) -> Option<&SandboxRecord> {
+    pub fn last_sandbox(&self, name: &str, visibility: &Visibility) -> Option<&SandboxRecord> {
         let name = name.parse::<Name>().ok()?;
         let mut latest = self.sandboxes.values().rev();
-        latest.find(|s| s.spec.name.as_ref() == Some(&name) && sight.looks_in(&s.spec.namespace))
+        latest
+            .find(|s| s.spec.name.as_ref() == Some(&name) && visibility.looks_in(&s.spec.namespace))
     }
 
     /// Every namespace by name, with what is in use there; `default` is always among them.
@@ -279,12 +288,21 @@ impl State {
     ///
     /// # Errors
     /// When there is none; the message suggests the nearest name, and says which there are for one who sees some only.
-    pub fn find_namespace(&self, text: &str, sight: &Sight) -> Result<&NamespaceRecord, Rejection> {
+    pub fn find_namespace(
+        &self,
+        text: &str,
+        visibility: &Visibility,
+    ) -> Result<&NamespaceRecord, Rejection> {
         let found = text.parse().ok().and_then(|name| self.namespace(&name));
-        if let Some(record) = found.filter(|record| sight.sees(&record.name)) {
+        if let Some(record) = found.filter(|record| visibility.sees(&record.name)) {
             return Ok(record);
         }
-        let known = || self.namespaces.0.keys().filter(|name| sight.sees(name));
+        let known = || {
+            self.namespaces
+                .0
+                .keys()
+                .filter(|name| visibility.sees(name))
+        };
         let near = nearest(text, known().map(Name::as_str));
         let text: String = text.chars().take(80).collect();
         let mut message = format!(
@@ -293,7 +311,7 @@ impl State {
         );
         if let Some(near) = near {
             message.push_str(&format!("; did you mean {near}"));
-        } else if sight.only.is_some() {
+        } else if visibility.only.is_some() {
             let some: Vec<&str> = known().take(NAMED_MAX).map(Name::as_str).collect();
             message.push_str(&format!(
                 "; you can use {}: select one with --namespace or the namespace field",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_protocol::{Chunk, LogOf, NodeError, NodeService, Stream};
+use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream};
 
 use crate::stream::{Gone, Sink};
 
@@ -15,13 +15,13 @@ const REMIND: Duration = Duration::from_secs(5);
 const TASK_REMINDERS: u32 = 12;
 
 /// Where output comes from.
-pub(crate) struct Tap {
-    pub(crate) node: Arc<dyn NodeService>,
+pub(crate) struct LogSource {
+    pub(crate) node: Arc<dyn NodeRpc>,
     pub(crate) of: LogOf,
     pub(crate) stream: Stream,
 }
 
-impl Tap {
+impl LogSource {
     /// The next piece.
     pub(crate) async fn read(
         &self,

@@ -12,7 +12,7 @@ use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, socketpair};
 use super::run::{Kind, Phase, Run};
 use super::state::{Alarm, MAX_RUNS, Supervisor};
 use crate::child::Stdio;
-use crate::maker::{self, Brought, Tools, Work};
+use crate::spawner::{self, Brought, Tools, Work};
 
 /// Most makers. Each has a record of the table, after those of the runs.
 pub const MOST: usize = 32;
@@ -25,7 +25,7 @@ const NO_PROCESS_YET: Duration = Duration::from_millis(5);
 
 /// One of them.
 #[derive(Debug)]
-struct Maker {
+struct Spawner {
     pid: u32,
     socket: OwnedFd,
     /// Its last order.
@@ -36,12 +36,12 @@ struct Maker {
 
 /// All of them.
 #[derive(Debug, Default)]
-pub struct Makers {
-    list: Vec<Option<Maker>>,
+pub struct SpawnerPool {
+    list: Vec<Option<Spawner>>,
     used: Option<Instant>,
 }
 
-impl Makers {
+impl SpawnerPool {
     /// When those that have nothing to do go.
     pub fn due(&self) -> Option<Instant> {
         (self.list.iter().flatten().count() > 1).then_some(self.used? + STAY)
@@ -58,12 +58,12 @@ impl Supervisor {
         brought: &Brought<'_>,
         stdio: &Stdio,
     ) -> bool {
-        let Some(Some(maker)) = self.makers.list.get(n) else {
+        let Some(Some(spawner)) = self.spawners.list.get(n) else {
             return false;
         };
         let own = &self.table[MAX_RUNS + n];
         own.reset();
-        match maker::order(maker.socket.as_fd(), index, work, brought, stdio) {
+        match spawner::order(spawner.socket.as_fd(), index, work, brought, stdio) {
             Some(Ok(())) => true,
             None => {
                 own.running(0);
@@ -76,50 +76,54 @@ impl Supervisor {
 
     /// Notes who has the order of a run.
     pub(super) fn ordered(&mut self, n: usize, index: usize, id: &RunId) {
-        if let Some(Some(maker)) = self.makers.list.get_mut(n) {
-            maker.order = Some((index, id.clone()));
+        if let Some(Some(spawner)) = self.spawners.list.get_mut(n) {
+            spawner.order = Some((index, id.clone()));
         }
-        self.makers.used = Some(Instant::now());
+        self.spawners.used = Some(Instant::now());
     }
 
     /// One that has nothing to do, made if need be. `None` if none is to be had: then what it would make is to be forked.
-    pub(super) fn free_maker(&mut self) -> Option<usize> {
+    pub(super) fn free_spawner(&mut self) -> Option<usize> {
         self.programs.as_ref()?;
         let most = MOST.min(4 * super::launch::preparing_at_once());
         let free = |n: &usize| {
             let record = &self.table[MAX_RUNS + n];
-            let maker = self.makers.list[*n].as_ref();
-            maker.is_some_and(|maker| maker.template == self.template.number)
+            let spawner = self.spawners.list[*n].as_ref();
+            spawner.is_some_and(|spawner| spawner.template == self.template.number)
                 && matches!(record.state(), State::Running(_))
         };
-        if let Some(n) = (0..self.makers.list.len()).find(free) {
+        if let Some(n) = (0..self.spawners.list.len()).find(free) {
             return Some(n);
         }
-        let n = match self.makers.list.iter().position(Option::is_none) {
+        let n = match self.spawners.list.iter().position(Option::is_none) {
             Some(n) => n,
-            None if self.makers.list.len() < most => {
-                self.makers.list.push(None);
-                self.makers.list.len() - 1
+            None if self.spawners.list.len() < most => {
+                self.spawners.list.push(None);
+                self.spawners.list.len() - 1
             }
             None => return None,
         };
-        let made = self.make_maker(n).ok()?;
-        self.makers.list[n] = Some(made);
+        let made = self.start_spawner(n).ok()?;
+        self.spawners.list[n] = Some(made);
         Some(n)
     }
 
     /// The numbers of all of them.
-    pub(super) fn maker_pids(&self) -> impl Iterator<Item = u32> {
-        self.makers.list.iter().flatten().map(|maker| maker.pid)
+    pub(super) fn spawner_pids(&self) -> impl Iterator<Item = u32> {
+        self.spawners
+            .list
+            .iter()
+            .flatten()
+            .map(|spawner| spawner.pid)
     }
 
-    fn make_maker(&self, n: usize) -> std::io::Result<Maker> {
+    fn start_spawner(&self, n: usize) -> std::io::Result<Spawner> {
         let kind = SocketType::SEQPACKET;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
         let own = &self.table[MAX_RUNS + n];
         own.reset();
         match process::fork(self.proof, 0, None)? {
-            Fork::Parent(pid) => Ok(Maker {
+            Fork::Parent(pid) => Ok(Spawner {
                 pid,
                 socket: ours,
                 order: None,
@@ -139,35 +143,37 @@ impl Supervisor {
                     news: self.news[1].as_fd(),
                     programs: [idle.as_fd(), waiting.as_fd()],
                 };
-                maker::serve(&tools, &theirs)
+                spawner::serve(&tools, &theirs)
             }
         }
     }
 
     /// Lets those go that have had nothing to do for a while, but for one of the present template.
-    pub(super) fn retire_makers(&mut self, now: Instant) {
-        if self.makers.due().is_some_and(|due| due <= now) && self.starting.is_empty() {
+    pub(super) fn retire_spawners(&mut self, now: Instant) {
+        if self.spawners.due().is_some_and(|due| due <= now) && self.starting.is_empty() {
             // Without its socket each ends by itself.
-            let all = self.makers.list.iter().enumerate();
-            let live = all.filter_map(|(n, maker)| Some((n, maker.as_ref()?)));
+            let all = self.spawners.list.iter().enumerate();
+            let live = all.filter_map(|(n, spawner)| Some((n, spawner.as_ref()?)));
             let mut live: Vec<_> = live.collect();
-            live.sort_by_key(|(_, maker)| maker.template != self.template.number);
-            for (n, maker) in live.into_iter().skip(1) {
+            live.sort_by_key(|(_, spawner)| spawner.template != self.template.number);
+            for (n, spawner) in live.into_iter().skip(1) {
                 // No longer free, whatever it said last.
                 self.table[MAX_RUNS + n].reset();
-                let _gone_already = rustix::net::shutdown(&maker.socket, Shutdown::Both);
+                let _gone_already = rustix::net::shutdown(&spawner.socket, Shutdown::Both);
             }
-            self.makers.used = None;
+            self.spawners.used = None;
         }
     }
 
     /// A child has ended: says whether it was a maker. What it was ordered and had not begun is over.
-    pub(super) fn maker_ended(&mut self, pid: u32) -> bool {
-        let is_it = |maker: &Option<Maker>| maker.as_ref().is_some_and(|m| m.pid == pid);
-        let Some(n) = self.makers.list.iter().position(is_it) else {
+    pub(super) fn spawner_ended(&mut self, pid: u32) -> bool {
+        let is_it = |spawner: &Option<Spawner>| spawner.as_ref().is_some_and(|m| m.pid == pid);
+        let Some(n) = self.spawners.list.iter().position(is_it) else {
             return false;
         };
-        let order = self.makers.list[n].take().and_then(|maker| maker.order);
+        let order = self.spawners.list[n]
+            .take()
+            .and_then(|spawner| spawner.order);
         if let Some((index, id)) = order
             && self.run(index).is_some_and(|run| run.id == id)
             && self.has_no_process(index)
@@ -255,7 +261,7 @@ impl Supervisor {
     }
 
     fn hear(&mut self, record: &Record) {
-        let Some((index, in_memory)) = maker::read_tag(record.tag) else {
+        let Some((index, in_memory)) = spawner::read_tag(record.tag) else {
             return;
         };
         let (Some(entry), Some(status)) = (self.table[..MAX_RUNS].get(index), record.status) else {

@@ -1,11 +1,11 @@
 //! Runs the control plane while this server is the leader, and otherwise publishes the leader's address.
 
-use prism_control::{Control, ControlError, Leader, Seat};
+use prism_control::{Control, ControlError, Leader, LeaderState};
 use prism_store::StoreError;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::keeper::{Keeper, Turn, Turns};
+use crate::store_backend::{StoreBackend, Turn, Turns};
 
 /// Whether another server leads now, or what keeps the state is away or full, so that it is no failure to lead no more.
 pub(crate) fn lost(error: &StoreError) -> bool {
@@ -24,29 +24,29 @@ pub(crate) fn lost(error: &StoreError) -> bool {
 /// # Errors
 /// When it had to stop; every answer that was given is durable.
 pub(crate) async fn lead(
-    keeper: Keeper,
+    store_backend: StoreBackend,
     first: Option<(Control, Leader)>,
-    seat: watch::Sender<Seat>,
+    seat: watch::Sender<LeaderState>,
     node_lease: prism_types::Millis,
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
-    let mut turns = keeper.turns();
+    let mut turns = store_backend.turns();
     let mut taken = first;
     loop {
         let (control, leader) = match taken.take() {
             Some(taken) => taken,
-            None => match turn(&keeper, &mut turns, &seat, &stop).await? {
+            None => match turn(&store_backend, &mut turns, &seat, &stop).await? {
                 Some(taken) => taken,
                 None => return Ok(()),
             },
         };
-        seat.send_replace(Seat::Here(control));
+        seat.send_replace(LeaderState::Here(control));
         let ended = leader.with_node_lease(node_lease).run(stop.clone()).await;
         if let Err(why) = &ended {
             // Before it is seen that nobody leads: whoever asks is told why.
-            keeper.lost(why);
+            store_backend.lost(why);
         }
-        seat.send_replace(Seat::Nowhere);
+        seat.send_replace(LeaderState::Nowhere);
         match ended {
             Ok(()) => return Ok(()),
             // What it has decided on was replaced by a backup: it begins anew with that.
@@ -61,9 +61,9 @@ pub(crate) async fn lead(
 
 /// Waits for this server's turn, and tells meanwhile who leads; `None` when it is told to stop.
 async fn turn(
-    keeper: &Keeper,
+    store_backend: &StoreBackend,
     turns: &mut Turns,
-    seat: &watch::Sender<Seat>,
+    seat: &watch::Sender<LeaderState>,
     stop: &CancellationToken,
 ) -> Result<Option<(Control, Leader)>, ControlError> {
     let mut last_refusal = String::new();
@@ -72,20 +72,20 @@ async fn turn(
             Turn::Mine => {
                 // Whoever led before does not any more.
                 seat.send_if_modified(|was| {
-                    let other = matches!(was, Seat::There(_));
+                    let other = matches!(was, LeaderState::There(_));
                     if other {
-                        *was = Seat::Nowhere;
+                        *was = LeaderState::Nowhere;
                     }
                     other
                 });
                 let opened = tokio::select! {
-                    opened = keeper.take() => opened,
+                    opened = store_backend.take() => opened,
                     () = stop.cancelled() => return Ok(None),
                 };
                 let why = match opened {
                     Ok(taken) => {
                         tracing::info!(
-                            term = keeper.store().status().fence.0,
+                            term = store_backend.store().status().fence.0,
                             "this server is now the leader"
                         );
                         return Ok(Some(taken));
@@ -102,18 +102,18 @@ async fn turn(
                     last_refusal = refusal;
                 }
                 tokio::select! {
-                    () = tokio::time::sleep(keeper.lost(&why)) => {}
+                    () = tokio::time::sleep(store_backend.lost(&why)) => {}
                     () = stop.cancelled() => return Ok(None),
                 }
                 continue;
             }
-            Turn::Other(address) => Seat::There(address),
-            Turn::Nobody => Seat::Nowhere,
+            Turn::Other(address) => LeaderState::There(address),
+            Turn::Nobody => LeaderState::Nowhere,
         };
         seat.send_if_modified(|was| {
             let same = match (&*was, &told) {
-                (Seat::There(was), Seat::There(now)) => was == now,
-                (Seat::Nowhere, Seat::Nowhere) => true,
+                (LeaderState::There(was), LeaderState::There(now)) => was == now,
+                (LeaderState::Nowhere, LeaderState::Nowhere) => true,
                 _ => false,
             };
             *was = told;

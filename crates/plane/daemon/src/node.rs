@@ -139,7 +139,7 @@ struct Parts {
 async fn start_on(
     config: &NodeConfig,
     store: StoreBackend,
-    peer_dialer: PeerDialer,
+    dialer: PeerDialer,
     mut opening: Opening,
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
@@ -148,13 +148,13 @@ async fn start_on(
     opening.fits(data, &store).await?;
     let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
     let token_name = config.token_name.filter(|_| opening.number() == 1);
-    let mut parts = lead(config, &store, peer_dialer.clone(), identity.id).await?;
+    let mut parts = lead(config, &store, dialer.clone(), identity.id).await?;
     let (worker, runtime) = open_apart(config, &identity).await?;
     opening.found(data, &parts.seats, &identity).await?;
     bootstrap::admit(data, config.expect, &parts.seats).await?;
     let desk = crate::api::Desk::new(data);
     let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
-    let deps = peer_dialer.deps(&parts.seats, &store);
+    let deps = dialer.deps(&parts.seats, &store);
     let gateway = Gateway::new(api, deps, gateway, parts.stop_serving.clone());
     let announced = opening.announce(config, &identity);
     let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
@@ -162,8 +162,8 @@ async fn start_on(
     let opened = opening.open(&mut parts.serving, seats, &store, &gateway, data, stop);
     let known = opened.await?;
     if let Some(listener) = &known {
-        peer_dialer.open_unless_copy(listener, &store).await?;
-        look_after_members(config, listener, (&store, &peer_dialer), &mut parts)?;
+        dialer.open_unless_copy(listener, &store).await?;
+        look_after_members(config, listener, (&store, &dialer), &mut parts)?;
     }
     let (told, credentials) = watch::channel(Credentials::default());
     let introduction = Introduction {
@@ -189,12 +189,8 @@ async fn start_on(
     let following = served.pin.map(follow).map(tokio::spawn);
     parts.serving.extend(following);
     let serve = tokio::spawn(serve_api(listener, gateway, served.face));
-    let session = session::keep(
-        parts.seats.clone(),
-        peer_dialer,
-        worker,
-        parts.stop_serving.clone(),
-    );
+    let stop_session = parts.stop_serving.clone();
+    let session = session::keep(parts.seats.clone(), dialer, worker, stop_session);
     parts.serving.extend([serve, tokio::spawn(session)]);
     Ok(Node {
         api,

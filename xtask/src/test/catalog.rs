@@ -65,7 +65,7 @@ impl TestRun {
                 | "recovery" | "rotation" | "servers" | "slow_members" | "vault",
             ) => Suite::Cluster,
             ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
-            ("prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
+            ("prism-image" | "prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
             _ => Suite::Unit,
         }
     }

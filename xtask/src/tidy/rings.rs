@@ -14,7 +14,7 @@ const RINGS: &[&str] = &[
     "crates/surface/",
 ];
 
-/// Who may use whom within a ring. An engine uses only `prism-sys`, the HTTP client and the failpoints of its ring, and wiring is left to
+/// Who may use whom within a ring. An engine uses only `prism-sys`, images, the HTTP client and the failpoints of its ring, and wiring is left to
 /// `prism-daemon`.
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-spec", &["prism-types"]),
@@ -25,7 +25,11 @@ const WITHIN: &[(&str, &[&str])] = &[
     ),
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-store-kit", &["prism-store"]),
-    ("prism-sandbox", &["prism-sys", "prism-faults"]),
+    ("prism-image", &["prism-sys", "prism-faults"]),
+    (
+        "prism-sandbox",
+        &["prism-sys", "prism-faults", "prism-image"],
+    ),
     ("prism-content", &["prism-http"]),
     ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
@@ -71,6 +75,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         &[
             "prism-state",
             "prism-scheduler",
+            "prism-image",
             "prism-sandbox",
             "prism-raft",
             "prism-etcd",
@@ -83,6 +88,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
     (
         "crates/plane/gateway",
         &[
+            "prism-image",
             "prism-sandbox",
             "prism-raft",
             "prism-etcd",
@@ -94,6 +100,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
     (
         "crates/plane/control",
         &[
+            "prism-image",
             "prism-sandbox",
             "prism-raft",
             "prism-etcd",

@@ -118,7 +118,7 @@ pub const POINTS: &[Point] = &[
     d("worker.record.after_rename", "the record of a snapshot is renamed into place but not yet reported"),
     d("worker.ack.before_forget", "the supervisor is told to discard committed results"),
     d("worker.ack.after_forget", "the supervisor is told to discard committed results"),
-    // crates/engine/sandbox, in the daemon
+    // crates/engine/image
     d("image.store.before_make", "the directories of images are created"),
     d("image.layer.before_unpack", "a layer is unpacked to a temporary path"),
     d("image.layer.before_sync", "the unpacked layer is synced"),
@@ -135,6 +135,7 @@ pub const POINTS: &[Point] = &[
     d("restore.before_unpack", "a saved sandbox is unpacked to a temporary path"),
     d("restore.before_rename", "the unpacked sandbox is renamed into place"),
     d("restore.after_rename", "the unpacked sandbox is renamed into place"),
+    // crates/engine/sandbox, in the daemon
     d("file.before_write", "a file of a sandbox is written to a temporary path"),
     d("file.before_rename", "the new file of a sandbox is renamed into place"),
     d("file.after_rename", "the new file of a sandbox is renamed into place"),

@@ -1,4 +1,4 @@
-//! Built-in runtime for processes and sandboxes, plus images, file access and snapshots.
+//! Built-in runtime for processes and sandboxes, plus file access.
 //! [`ProcessRuntime`] talks to a supervisor process that owns every run and outlives the daemon.
 //! See `docs/internals/isolation.md`.
 
@@ -40,8 +40,6 @@ mod wire;
 mod work_paths;
 
 pub mod files;
-pub mod image;
-pub mod snapshot;
 pub mod transfer;
 
 pub use channel::open_channel;

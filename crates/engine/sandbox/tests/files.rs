@@ -1,6 +1,6 @@
 //! Tests the files API against links, pipes, devices, other file systems and races.
 
-use crate::kit;
+use crate::directories;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -19,13 +19,13 @@ const OPTIONS: WriteOptions = WriteOptions {
 };
 
 struct World {
-    dir: kit::Scratch,
+    dir: directories::Scratch,
     root: RootDir,
 }
 
 /// `outside/secret` and, beside it, `root` with links that point at it.
 fn world() -> World {
-    let dir = kit::scratch();
+    let dir = directories::scratch();
     let outside = dir.path().join("outside");
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("secret"), "secret").unwrap();
@@ -64,13 +64,17 @@ impl World {
 
     fn untouched(&self, case: &str) {
         let outside = self.dir.path().join("outside");
-        assert_eq!(kit::names(&outside), ["secret"], "{case}");
+        assert_eq!(directories::names(&outside), ["secret"], "{case}");
         assert_eq!(
             fs::read(outside.join("secret")).unwrap(),
             b"secret",
             "{case}"
         );
-        assert_eq!(kit::names(self.dir.path()), ["outside", "root"], "{case}");
+        assert_eq!(
+            directories::names(self.dir.path()),
+            ["outside", "root"],
+            "{case}"
+        );
     }
 }
 
@@ -207,7 +211,7 @@ fn hostile_paths_are_refused() {
         let said = world.write(path, "bad").unwrap_err().to_string();
         assert!(said.contains(expected), "write {case}: {said}");
         world.untouched(case);
-        let left = kit::names(&world.dir.path().join("root/d"));
+        let left = directories::names(&world.dir.path().join("root/d"));
         assert_eq!(left, ["f"], "write {case}");
     }
 }
@@ -255,7 +259,7 @@ fn sizes_are_bounded_and_a_failed_write_changes_nothing() {
         .unwrap_err();
     assert!(matches!(error, FileError::TooLarge { max: 4, .. }));
     assert_eq!(world.read("d/f").unwrap(), b"inside");
-    assert_eq!(kit::names(&world.dir.path().join("root/d")), ["f"]);
+    assert_eq!(directories::names(&world.dir.path().join("root/d")), ["f"]);
     assert!(matches!(
         world.root.read(OsStr::new("d/f"), 5),
         Err(FileError::TooLarge { .. })
@@ -393,7 +397,7 @@ fn files_in_a_user_namespace_belong_to_its_users() {
     for map in ["uid_map", "gid_map"] {
         fs::write(format!("/proc/{pid}/{map}"), "0 1000000 65536").unwrap();
     }
-    let dir = kit::scratch();
+    let dir = directories::scratch();
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let at = dir.path().to_str().unwrap();
     let mounted = std::process::Command::new("nsenter")
@@ -430,7 +434,7 @@ fn files_in_a_user_namespace_belong_to_its_users() {
         "a mount point stays"
     );
     // This thread is itself again.
-    let mine = kit::scratch();
+    let mine = directories::scratch();
     fs::write(mine.path().join("f"), "").unwrap();
     assert_eq!(fs::metadata(mine.path().join("f")).unwrap().uid(), 0);
     drop(stdin);

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use prism_image::ImageStore;
 use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, PULLED, Runtime, RuntimeError, Saved};
-use prism_sandbox::image::ImageStore;
 use prism_sandbox::{Done, FileOp, Helpers, image_error};
 use prism_types::{Endpoint, RunId};
 

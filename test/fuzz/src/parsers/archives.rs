@@ -5,8 +5,8 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use prism_sandbox::image::{ImageStore, Limits};
-use prism_sandbox::snapshot::restore;
+use prism_image::snapshot::restore;
+use prism_image::{ImageStore, Limits};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
@@ -255,7 +255,7 @@ fn snapshots() -> Vec<Vec<u8>> {
         .and_then(|()| std::os::unix::fs::symlink("a/file", upper.join("link")));
     made.expect("our own directory can be written");
     let mut all = tars();
-    if prism_sandbox::snapshot::snapshot(&upper, &out, None, LIMITS).is_ok() {
+    if prism_image::snapshot::snapshot(&upper, &out, None, LIMITS).is_ok() {
         all.extend(fs::read(&out));
     }
     all

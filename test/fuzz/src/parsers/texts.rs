@@ -176,7 +176,7 @@ pub(super) const WORDS: Parser = Parser {
                 said(cpu),
                 said(bytes),
                 said(prism_types::parse_duration(&text)),
-                said(prism_sandbox::image::ImageName::parse(&text)),
+                said(prism_image::ImageName::parse(&text)),
                 near.unwrap_or_default().to_owned(),
             ]
             .join("|")

@@ -8,14 +8,14 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use prism_image::snapshot::{self, SnapshotError};
+use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{Entry, EntryKind, RuntimeError, Saved};
 use prism_sys::beneath::remove_tree;
 use prism_types::{MessageMarker, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, FileError, RootDir, WriteOptions};
-use crate::image::{ImageError, ImageStore, Limits};
-use crate::snapshot::{self, SnapshotError};
 use crate::{owners, scratch};
 
 pub use helper::Helpers;

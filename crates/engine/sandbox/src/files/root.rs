@@ -300,7 +300,7 @@ pub(super) fn failed(path: &OsStr, action: &'static str, error: impl Into<io::Er
 }
 
 pub(super) fn shown(path: &OsStr) -> String {
-    crate::image::printable(path.as_bytes())
+    prism_image::printable(path.as_bytes())
 }
 
 fn size(stat: &Stat) -> u64 {

@@ -28,7 +28,7 @@ pub(super) fn modified(entry: &mut Entry<'_, impl Read>) -> io::Result<Timespec>
     let mut records = entry.pax_extensions()?.into_iter().flatten().flatten();
     let exact = records
         .find(|record| record.key_bytes() == b"mtime")
-        .and_then(|record| crate::image::pax::time(record.value_bytes()).ok());
+        .and_then(|record| prism_image::parse_pax_time(record.value_bytes()).ok());
     match exact {
         Some((tv_sec, nanos)) => Ok(Timespec {
             tv_sec,

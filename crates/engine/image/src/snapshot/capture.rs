@@ -21,8 +21,8 @@ use super::error::SnapshotError;
 use super::examine::{Records, attributes, extents, is_opaque, join, literal};
 use super::format::{self, EntryType, TarEntry};
 use super::{ID_OVERFLOW, ID_RANGE};
-use crate::image::sparse::{Extent, map};
-use crate::image::{
+use crate::sparse::{Extent, map};
+use crate::{
     Budget, DEPTH_MAX, DIRECTORY_MODE_KEPT, LITERAL_KEY, Limits, NAME_MAX, PATH_MAX, Refusal, hex,
     printable,
 };

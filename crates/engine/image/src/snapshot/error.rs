@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::image::ArchiveError;
+use crate::ArchiveError;
 
 /// A failed snapshot or restore; neither leaves anything half-made behind.
 #[derive(Debug, thiserror::Error)]

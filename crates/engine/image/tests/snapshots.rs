@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kit::{Tar, gzip, zstd};
-use prism_sandbox::image::Limits;
-use prism_sandbox::snapshot::{SnapshotError, restore, snapshot};
+use prism_image::Limits;
+use prism_image::snapshot::{SnapshotError, restore, snapshot};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 
 const BASE: u32 = 2_000_000;
@@ -189,16 +189,7 @@ fn walk(
     found.insert(name, text);
 }
 
-pub const CASES: &[crate::support::Case] = cases![
-    random_trees_come_back_the_same,
-    big_and_hollow_files_stay_small,
-    the_archive_is_an_ordinary_tar_with_oci_whiteouts,
-    hostile_archives_are_refused_and_leave_nothing,
-    restoring_needs_room_and_an_empty_place,
-    what_cannot_be_kept_is_counted_or_refused,
-    a_busy_upper_layer_gives_sound_archives,
-];
-
+#[test]
 fn random_trees_come_back_the_same() {
     let (mut entries, mut holes) = (0, 0);
     for seed in 0..20 {
@@ -258,6 +249,7 @@ fn sparse(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|stat| stat.is_file() && stat.blocks() * 512 < stat.len())
 }
 
+#[test]
 fn big_and_hollow_files_stay_small() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -285,6 +277,7 @@ fn big_and_hollow_files_stay_small() {
 }
 
 /// Another tar reader understands the archive.
+#[test]
 fn the_archive_is_an_ordinary_tar_with_oci_whiteouts() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -328,6 +321,7 @@ fn the_archive_is_an_ordinary_tar_with_oci_whiteouts() {
     );
 }
 
+#[test]
 fn hostile_archives_are_refused_and_leave_nothing() {
     let t = Tar::new;
     let sparse = |records: &[(&str, &[u8])], map: &[u8]| {
@@ -510,6 +504,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     }
 }
 
+#[test]
 fn restoring_needs_room_and_an_empty_place() {
     let dir = kit::scratch();
     let archive = dir.path().join("archive");
@@ -534,6 +529,7 @@ fn restoring_needs_room_and_an_empty_place() {
     assert_eq!(owner, expected);
 }
 
+#[test]
 fn what_cannot_be_kept_is_counted_or_refused() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
@@ -570,6 +566,7 @@ fn what_cannot_be_kept_is_counted_or_refused() {
 }
 
 /// The sandbox goes on writing, truncating, deleting and swapping while snapshots are taken.
+#[test]
 fn a_busy_upper_layer_gives_sound_archives() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");

@@ -238,7 +238,7 @@ impl ImageError {
 }
 
 /// A hostile name made fit for a message: escaped, at most 120 characters.
-pub(crate) fn printable(name: &[u8]) -> String {
+pub fn printable(name: &[u8]) -> String {
     let mut text: String = name.escape_ascii().take(120).map(char::from).collect();
     if name.len() > 120 {
         text.push_str("...");

@@ -5,16 +5,17 @@
     reason = "a table of cases reads best in one piece"
 )]
 
-pub mod archives;
-pub mod documents;
+mod archives;
+mod documents;
+mod layers;
+
 use crate::kit;
-pub mod layers;
 
 use std::fs;
 use std::path::Path;
 
 use kit::{LayerOf, Tar, names};
-use prism_sandbox::image::{ImageStore, Limits};
+use prism_image::{ImageStore, Limits};
 
 const LIMITS: Limits = Limits {
     entries_max: 300,

@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 
-use crate::image::sparse::{EXTENTS_MAX, Extent};
-use crate::image::{LITERAL_KEY, XATTR_PREFIX};
+use crate::sparse::{EXTENTS_MAX, Extent};
+use crate::{LITERAL_KEY, XATTR_PREFIX};
 
 /// Attributes of one file that still fit into one extended header.
 const ATTRIBUTES_MAX: usize = 256;

@@ -438,9 +438,7 @@ fn headers() -> Vec<LayerCase> {
     ]
 }
 
-pub const CASES: &[crate::support::Case] =
-    cases![hostile_layers_are_refused, hostile_compression_is_refused,];
-
+#[test]
 fn hostile_layers_are_refused() {
     let cases: Vec<LayerCase> = [paths(), kinds(), headers()].concat();
     assert!(cases.len() >= 80, "{}", cases.len());
@@ -451,6 +449,7 @@ fn hostile_layers_are_refused() {
     }
 }
 
+#[test]
 fn hostile_compression_is_refused() {
     let good = Tar::new().file("a", b"x").end();
     let zeros = Tar::new().file("z", &vec![0; 7 << 20]).end();

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kit::{LayerOf, Layout, Tar, names};
-use prism_sandbox::image::{ImageStore, LoadedImage};
+use prism_image::{ImageStore, LoadedImage};
 
 fn load(store: &ImageStore, layers: &[Vec<u8>], name: &str) -> LoadedImage {
     let dir = kit::scratch();
@@ -50,12 +50,7 @@ fn top() -> Vec<u8> {
         .end()
 }
 
-pub const CASES: &[crate::support::Case] = cases![
-    directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them,
-    an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again,
-    names_that_begin_with_a_slash_are_beneath_the_layers_root,
-];
-
+#[test]
 fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
@@ -92,6 +87,7 @@ fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
     assert!(names(&dir.path().join("store/tmp")).is_empty());
 }
 
+#[test]
 fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
@@ -110,6 +106,7 @@ fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again(
     assert_eq!(now, used, "what somebody may be using stays");
 }
 
+#[test]
 fn names_that_begin_with_a_slash_are_beneath_the_layers_root() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();

@@ -321,9 +321,8 @@ fn configurations() -> Vec<DocumentCase> {
     ]
 }
 
-pub const CASES: &[crate::support::Case] = cases![hostile_documents_are_refused,];
-
 /// Layouts that are wrong in their documents. Each change starts from a good one.
+#[test]
 fn hostile_documents_are_refused() {
     let cases: Vec<DocumentCase> = [indexes(), descriptors(), configurations()].concat();
     for (case, change, expected) in cases {

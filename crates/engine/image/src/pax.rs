@@ -94,7 +94,7 @@ impl Extensions {
             "size" => once(&mut self.size, decimal(value)?),
             "uid" => once(&mut self.uid, decimal(value)?),
             "gid" => once(&mut self.gid, decimal(value)?),
-            "mtime" => once(&mut self.mtime, time(value)?),
+            "mtime" => once(&mut self.mtime, parse_pax_time(value)?),
             "GNU.sparse.major" => once(&mut self.sparse_version[0], decimal(value)?),
             "GNU.sparse.minor" => once(&mut self.sparse_version[1], decimal(value)?),
             "GNU.sparse.realsize" => once(&mut self.sparse_size, decimal(value)?),
@@ -172,7 +172,7 @@ fn decimal(value: &[u8]) -> Result<u64, Refusal> {
 }
 
 /// Seconds with an optional fraction; nothing finer than a nanosecond is kept.
-pub(crate) fn time(value: &[u8]) -> Result<(i64, u32), Refusal> {
+pub fn parse_pax_time(value: &[u8]) -> Result<(i64, u32), Refusal> {
     let bad = || Refusal::BadExtension("invalid timestamp");
     let text = std::str::from_utf8(value).map_err(|_| bad())?;
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use kit::{LayerOf, Layout, Tar, docker_save, gzip, named, names, zstd};
-use prism_sandbox::image::{ImageStore, LoadedImage};
+use prism_image::{ImageStore, LoadedImage};
 
 fn base_layer() -> Vec<u8> {
     Tar::new()
@@ -105,15 +105,7 @@ fn check(image: &LoadedImage) {
     assert!(rustix::fs::getxattr(top.join("noted"), "security.capability", &mut value).is_err());
 }
 
-pub const CASES: &[crate::support::Case] = cases![
-    every_format_gives_the_same_layers,
-    an_overlay_over_the_layers_hides_what_the_whiteouts_say,
-    names_select_list_and_remove,
-    a_layer_is_unpacked_once_and_never_twice_in_one_image,
-    a_crash_leaves_only_work_that_the_next_one_clears,
-    parallel_loads_agree,
-];
-
+#[test]
 fn every_format_gives_the_same_layers() {
     let dir = kit::scratch();
     let (base, top) = (base_layer(), top_layer());
@@ -168,6 +160,7 @@ fn every_format_gives_the_same_layers() {
 }
 
 /// The kernel agrees: mounted as an overlay, the layers show what the image means.
+#[test]
 fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
     let dir = kit::scratch();
     let layers = [LayerOf::plain(base_layer()), LayerOf::plain(top_layer())];
@@ -218,6 +211,7 @@ fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
     }
 }
 
+#[test]
 fn names_select_list_and_remove() {
     let dir = kit::scratch();
     let mut layout = Layout::empty();
@@ -265,6 +259,7 @@ fn names_select_list_and_remove() {
     );
 }
 
+#[test]
 fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
     let dir = kit::scratch();
     let (a, b) = (
@@ -288,6 +283,7 @@ fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
     assert!(store.resolve("i:1").is_ok());
 }
 
+#[test]
 fn a_crash_leaves_only_work_that_the_next_one_clears() {
     let dir = kit::scratch();
     let at = dir.path().join("layout");
@@ -301,6 +297,7 @@ fn a_crash_leaves_only_work_that_the_next_one_clears() {
     store.load(&at, None).unwrap();
 }
 
+#[test]
 fn parallel_loads_agree() {
     let dir = kit::scratch();
     let at = dir.path().join("layout");

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit::{LayerOf, Layout, Tar};
-use prism_sandbox::image::{ImageStore, Limits};
-use prism_sandbox::snapshot::{restore, snapshot};
+use prism_image::snapshot::{restore, snapshot};
+use prism_image::{ImageStore, Limits};
 
 /// Offsets spread over a file, with its first and last ones.
 fn spread(len: usize, count: usize) -> Vec<usize> {
@@ -32,11 +32,7 @@ fn damaged(bytes: &[u8], count: usize) -> impl Iterator<Item = (String, Vec<u8>)
     })
 }
 
-pub const CASES: &[crate::support::Case] = cases![
-    a_damaged_record_of_an_image_is_refused_by_name,
-    a_damaged_snapshot_is_refused_by_name_and_leaves_nothing,
-];
-
+#[test]
 fn a_damaged_record_of_an_image_is_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
     let layer = LayerOf::plain(Tar::new().dir("bin").file("bin/sh", b"#!").end());
@@ -83,6 +79,7 @@ fn content(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
+#[test]
 fn a_damaged_snapshot_is_refused_by_name_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let upper = dir.path().join("upper");

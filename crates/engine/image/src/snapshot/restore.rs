@@ -11,7 +11,7 @@ use prism_sys::beneath::remove_tree;
 
 use super::ID_RANGE;
 use super::error::SnapshotError;
-use crate::image::{Budget, Limits, Owners, Rules, Unpacker, plain};
+use crate::{Budget, Limits, Owners, Rules, Unpacker, plain};
 
 /// A restored snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,12 @@
 //! Loads OCI images from archives or layout directories into overlay layers. All input is
 //! untrusted, and each layer is unpacked once and published atomically. Calls block.
+//! [`snapshot`] saves and restores a sandbox's upper layer.
+
+#![deny(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "they panic when the write fails, such as on a full disk"
+)]
 
 mod error;
 mod implied;
@@ -9,21 +16,23 @@ mod manifest;
 mod metadata;
 mod name;
 mod path;
-pub(crate) mod pax;
+mod pax;
 mod source;
-pub(crate) mod sparse;
+mod sparse;
 mod store;
 mod stream;
 mod tar;
 mod unpack;
 
-pub use error::{ArchiveError, ImageError, Refusal};
+pub mod snapshot;
+
+pub use error::{ArchiveError, ImageError, Refusal, printable};
 pub use limits::Limits;
 pub use manifest::Start as ImageConfig;
 pub use name::ImageName;
+pub use pax::parse_pax_time;
 pub use store::{ImageStore, LoadedImage, Removed};
 
-pub(crate) use error::printable;
 pub(crate) use limits::Budget;
 pub(crate) use metadata::Owners;
 pub(crate) use path::{DEPTH_MAX, NAME_MAX, PATH_MAX};

@@ -3,19 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use prism_sandbox::image::{ImageError, ImageStore};
+use prism_image::{ImageError, ImageStore};
 use serde_json::json;
 
 use super::kit::{self, Layout, Tar, docker_save, gzip, sha};
 use super::{good_layer, refused};
 
-pub const CASES: &[crate::support::Case] = cases![
-    tricks_in_a_layout_directory_are_refused,
-    hostile_archives_are_refused,
-    bad_names_are_refused,
-];
-
 /// Links and pipes in a layout directory are not followed and do not block.
+#[test]
 fn tricks_in_a_layout_directory_are_refused() {
     use std::os::unix::fs::symlink;
     type Trick = fn(&Path);
@@ -86,6 +81,7 @@ fn tricks_in_a_layout_directory_are_refused() {
     );
 }
 
+#[test]
 fn hostile_archives_are_refused() {
     let layer = good_layer().tar;
     let good = docker_save(std::slice::from_ref(&layer), "x:1");
@@ -211,6 +207,7 @@ fn hostile_archives_are_refused() {
     }
 }
 
+#[test]
 fn bad_names_are_refused() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path()).unwrap();

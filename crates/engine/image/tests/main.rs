@@ -1,0 +1,11 @@
+//! Integration tests of `prism-image`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod kit;
+
+mod damage;
+mod images;
+mod images_hostile;
+mod images_implied;
+mod snapshots;

@@ -1,0 +1,36 @@
+//! Temporary directories for the file access tests.
+
+use std::fs;
+use std::path::Path;
+
+/// A temporary directory that goes even when it holds directories closed to their own user.
+pub struct Scratch(std::path::PathBuf);
+
+pub fn scratch() -> Scratch {
+    Scratch(tempfile::tempdir().unwrap().keep())
+}
+
+impl Scratch {
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let parent = fs::File::open(self.0.parent().unwrap()).unwrap();
+        let name = self.0.file_name().unwrap();
+        // A failed test says why it failed, not why its rubbish stays.
+        let _ = prism_sys::beneath::remove_tree(&parent, name);
+    }
+}
+
+/// Names in a directory, sorted.
+pub fn names(dir: &Path) -> Vec<String> {
+    let mut names: Vec<String> = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    names.sort();
+    names
+}

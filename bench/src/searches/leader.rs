@@ -130,6 +130,7 @@ impl Sweep {
                     .clone(),
             ),
             stderr_tail: "".into(),
+            error_summary: String::new(),
             output: None,
         }];
         self.run(&Command::Finished {

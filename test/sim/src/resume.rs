@@ -372,6 +372,7 @@ fn lost_result(task: TaskRef, now: TimeMs) -> TaskResult {
         },
         result: None,
         stderr_tail: "".into(),
+        error_summary: String::new(),
         output: None,
     }
 }

@@ -379,6 +379,7 @@ fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
         task: o.task,
         report: o.report,
         result: o.result.map(Into::into),
+        error_summary: prism_diagnostics::error_summary::summarize_error(&o.tail),
         stderr_tail: o.tail.into(),
         output: None,
     }

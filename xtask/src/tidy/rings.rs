@@ -17,6 +17,7 @@ const RINGS: &[&str] = &[
 /// Who may use whom within a ring. An engine uses only `prism-sys`, images, the HTTP client and the failpoints of its ring, and wiring is left to
 /// `prism-daemon`.
 const WITHIN: &[(&str, &[&str])] = &[
+    ("prism-diagnostics", &["prism-types"]),
     ("prism-spec", &["prism-types"]),
     ("prism-state", &["prism-types", "prism-spec"]),
     (

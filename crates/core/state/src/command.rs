@@ -560,6 +560,8 @@ pub struct TaskResult {
     pub result: Option<Arc<str>>,
     /// The end of its standard error, at most [`STDERR_TAIL_MAX`] bytes.
     pub stderr_tail: Arc<str>,
+    /// The error found in `stderr_tail`, quoted in the failure event. Empty if there is none.
+    pub error_summary: String,
     /// Its whole output, if that is kept on the node.
     pub output: Option<OutputRef>,
 }

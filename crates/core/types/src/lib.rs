@@ -26,7 +26,6 @@ mod report;
 mod resources;
 mod scope;
 mod states;
-mod telling;
 mod time;
 
 pub use cause::FailureCause;
@@ -52,10 +51,6 @@ pub use report::{ExitStatus, RunReport, StopCause, exit_text, may_lack_work, sig
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
 pub use states::{JobState, NodeState, SandboxState, TaskState};
-pub use telling::{
-    NO_MEMORY, error_in_output, passed_error, since_error, telling, telling_line, telling_with,
-    telling_words,
-};
 pub use time::{Millis, TimeMs, parse_duration};
 
 /// String labels on nodes, jobs and sandboxes, in stable order.

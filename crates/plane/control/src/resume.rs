@@ -201,6 +201,7 @@ impl Control {
             report,
             result: None,
             stderr_tail: "".into(),
+            error_summary: String::new(),
             output: None,
         }
     }

@@ -446,11 +446,18 @@ impl Control {
 }
 
 fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
+    let error_summary = o.report.failure().map_or_else(String::new, |_| {
+        // Summarise only the part that the state keeps.
+        let excess = o.tail.len().saturating_sub(prism_state::STDERR_TAIL_MAX);
+        let kept = &o.tail[o.tail.ceil_char_boundary(excess)..];
+        prism_diagnostics::error_summary::summarize_error(kept)
+    });
     TaskResult {
         task: o.task,
         report: o.report,
         result: o.result.map(Into::into),
         stderr_tail: o.tail.into(),
+        error_summary,
         output: None,
     }
 }

@@ -269,6 +269,7 @@ impl Site {
             },
             result: None,
             stderr_tail: "".into(),
+            error_summary: String::new(),
             output: None,
         };
         let results = tasks.iter().map(lost).collect();

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CandidateView, ExplainView};
+use prism_diagnostics::error_summary::summarize_failure;
 use prism_scheduler::{Explanation, Verdict};
 use prism_state::{Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
-    TaskState, exit_text, telling_with,
+    TaskState, exit_text,
 };
 use serde_json::{Value, json};
 
@@ -245,7 +246,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answe
     };
     view.summary = match message {
         Some(message) => {
-            let told = telling_with(row.task.reason, signal, &message);
+            let told = summarize_failure(row.task.reason, signal, &message);
             format!("{text}: {told}")
         }
         None => text,

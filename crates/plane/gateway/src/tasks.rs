@@ -6,10 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Page, TaskView};
+use prism_diagnostics::error_summary::summarize_failure;
 use prism_spec::{BeamRow, Chosen, JobSpec, Work};
 use prism_state::{BLOCK, ResultRecord, decode_results_of, results_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{ExitStatus, JobId, MessageMarker, TaskState, signal_text, telling_with};
+use prism_types::{ExitStatus, JobId, MessageMarker, TaskState, signal_text};
 use serde_json::Value;
 
 use crate::api_error::{Answered, ApiError};
@@ -311,7 +312,7 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
     let mut record = records.found.remove(&row.task.index)?;
     if row.task.state == TaskState::Cancelled && record.state == TaskState::Failed {
         // It was to be tried again, and cancelled before that.
-        let why = telling_with(record.reason, None, &message(&record).unwrap_or_default());
+        let why = summarize_failure(record.reason, None, &message(&record).unwrap_or_default());
         record.report.detail = format!("attempt {} had failed: {why}", record.attempt);
     }
     (row.task.state.is_final() && record.attempt == row.task.attempt).then_some(record)

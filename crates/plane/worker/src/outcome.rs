@@ -7,11 +7,10 @@ use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
+use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line};
 use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::Last;
-use prism_types::{
-    MessageMarker, NO_MEMORY, RunReport, StopCause, TaskRef, error_in_output, telling_line,
-};
+use prism_types::{MessageMarker, RunReport, StopCause, TaskRef};
 
 use crate::logs;
 use crate::metrics::Wanted;
@@ -105,7 +104,7 @@ pub(crate) fn collect(
 
 /// Without control groups the kernel kills nothing at a task's limit: only its last words tell.
 pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
-    let (report, told) = (&mut outcome.report, telling_line(&outcome.tail));
+    let (report, told) = (&mut outcome.report, find_error_line(&outcome.tail));
     if report.cause == StopCause::None && NO_MEMORY.iter().any(|words| told.contains(words)) {
         report.cause = StopCause::OutOfMemory;
         let told = &told[..told.floor_char_boundary(200)];
@@ -230,8 +229,8 @@ pub(crate) fn add(detail: &mut String, why: &str) {
 fn last_words(bytes: &[u8]) -> String {
     let text = without_colours(&String::from_utf8_lossy(bytes));
     let end = end(&text, TAIL_MAX);
-    let told = telling_line(&text);
-    if telling_line(end) == told {
+    let told = find_error_line(&text);
+    if find_error_line(end) == told {
         return end.to_owned();
     }
     let told = &told[..told.floor_char_boundary(TAIL_MAX / 2)];
@@ -240,7 +239,7 @@ fn last_words(bytes: &[u8]) -> String {
     let rest = rest.split_once('\n').map_or("", |(_, whole)| whole);
     let with = format!("{told}\n{rest}");
     // Whoever reads it looks for that line again, and is to find the same.
-    match telling_line(&with) == told {
+    match find_error_line(&with) == told {
         true => with,
         false => told.to_owned(),
     }
@@ -292,7 +291,7 @@ mod tests {
             b"\x1b[31mcannot reach the licence\n\x1b[0m\n\x1b[1;31m\xe2\x95\xb5\x1b[0m\x1b[0m\n";
         let tail = last_words(said);
         assert_eq!(tail, "cannot reach the licence\n\n\u{2575}\n");
-        assert_eq!(telling_line(&tail), "cannot reach the licence");
+        assert_eq!(find_error_line(&tail), "cannot reach the licence");
     }
 
     fn report(exit: ExitStatus, out: u64, err: u64) -> RunReport {
@@ -355,7 +354,7 @@ mod tests {
         let note = "a.h:9:1: note: no known conversion from ‘A’ to ‘B’\n";
         let said = format!("a.cpp: In function ‘f’:\n{error}\n{}", note.repeat(500));
         let tail = last_words(said.as_bytes());
-        assert_eq!(telling_line(&tail), error);
+        assert_eq!(find_error_line(&tail), error);
         assert!(tail.len() <= TAIL_MAX && tail.ends_with(note), "{tail}");
     }
 
@@ -366,7 +365,7 @@ mod tests {
         let last = "subprocess.CalledProcessError: Command 'ls' returned 2.";
         let said = format!("{error}\nTraceback (most recent call last):\n{way}{last}\n");
         let tail = last_words(said.as_bytes());
-        assert_eq!(telling_line(&tail), error);
+        assert_eq!(find_error_line(&tail), error);
         assert!(tail.ends_with(&format!("{last}\n")), "{tail}");
     }
 }

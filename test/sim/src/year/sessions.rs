@@ -121,6 +121,7 @@ impl Year {
             report: report.clone(),
             result: None,
             stderr_tail: "".into(),
+            error_summary: String::new(),
             output: None,
         };
         let results = self.machines[at].runs.drain(..).map(result).collect();

@@ -81,7 +81,7 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
                     objective::note_time(job);
                 }
             }
-            task::failed(d, id, cell, kept, why);
+            task::failed(d, id, cell, kept, why, &r.error_summary);
         }
     }
 }

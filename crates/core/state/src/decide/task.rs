@@ -163,6 +163,7 @@ pub(super) fn failed(
     mut cell: Cell,
     record: ResultRecord,
     why: Reason,
+    error_summary: &str,
 ) {
     let (now, state) = (d.now, d.state);
     let Some(job) = d.job(id) else { return };
@@ -173,7 +174,7 @@ pub(super) fn failed(
     }
     let failures = u32::from(cell.failures) + 1;
     cell.failures = cell.failures.saturating_add(1);
-    let detail = describe(&record, why);
+    let detail = describe(&record, why, error_summary);
     let index = record.index;
     if failures > spec.retries {
         end(d, id, cell, record, TaskState::Failed, Some(why));
@@ -268,7 +269,7 @@ fn failure_event(
     d.event(kind, Subject::Task(id, index), Some(reason), message);
 }
 
-fn describe(record: &ResultRecord, why: Reason) -> String {
+fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
     let report = &record.report;
     let what = match (why, report.exit) {
         (Reason::ExitCode, ExitStatus::Code(n)) => {
@@ -288,10 +289,10 @@ fn describe(record: &ResultRecord, why: Reason) -> String {
     };
     // A limit is told as such; of the rest the program itself knows best.
     let own = match why {
-        Reason::ExitCode | Reason::Signal => prism_types::telling_words(&record.stderr_tail),
-        _ => String::new(),
+        Reason::ExitCode | Reason::Signal => error_summary,
+        _ => "",
     };
-    let parts = [&own, &report.detail].into_iter();
+    let parts = [own, report.detail.as_str()].into_iter();
     let parts = parts.filter(|part| !part.is_empty());
     let said = parts.map(|part| part.chars().take(300).collect::<String>());
     std::iter::once(what)

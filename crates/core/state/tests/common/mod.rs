@@ -393,6 +393,7 @@ pub fn result(task: TaskRef, report: RunReport, json: Option<&str>) -> TaskResul
         report,
         result: json.map(Arc::from),
         stderr_tail: "".into(),
+        error_summary: String::new(),
         output: None,
     }
 }

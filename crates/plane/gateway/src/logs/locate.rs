@@ -117,7 +117,8 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
     let chunk = tokio::time::timeout(Duration::from_secs(1), read)
         .await
         .ok()??;
-    let told = prism_types::telling_words(&String::from_utf8_lossy(&chunk.data));
+    let told =
+        prism_diagnostics::error_summary::summarize_error(&String::from_utf8_lossy(&chunk.data));
     Some(told.chars().take(300).collect())
 }
 

@@ -1,7 +1,8 @@
 //! Derives notes from the standard error of a task that succeeded or was stopped on request.
 
+use prism_diagnostics::error_summary::{find_ignored_error, summarize_error};
 use prism_spec::Last;
-use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause, passed_error, telling_words};
+use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause};
 
 /// Fields by which a line of a log is told from a result.
 const OF_LOGS: [&str; 5] = [
@@ -18,7 +19,7 @@ pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> O
         _ if report.stderr_bytes == 0 => None,
         // Above that a shell tells of the signal.
         (StopCause::Requested, ExitStatus::Code(code @ 1..128)) => {
-            let told: String = telling_words(&last_words()).chars().take(300).collect();
+            let told: String = summarize_error(&last_words()).chars().take(300).collect();
             Some(format!(
                 "{ended_with} code {code}: {told}",
                 ended_with = MessageMarker::ExitCode
@@ -32,7 +33,7 @@ pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> O
                     MessageMarker::NoResult
                 ));
             }
-            let error: String = passed_error(&words)?.chars().take(200).collect();
+            let error: String = find_ignored_error(&words)?.chars().take(200).collect();
             Some(format!("{}{error}", MessageMarker::IgnoredError))
         }
         _ => None,

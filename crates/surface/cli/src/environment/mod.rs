@@ -32,7 +32,10 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
         let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
-        let message = task.message.as_deref().map(prism_types::since_error);
+        let message = task
+            .message
+            .as_deref()
+            .map(prism_diagnostics::error_summary::since_error);
         limits::note_of_limits(spec, message, server.is_embedded, out);
         note_missing_of(spec, is_plain, message, origin, out);
         if is_plain {

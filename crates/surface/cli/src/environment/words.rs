@@ -25,7 +25,7 @@ pub const MISSING: &[&str] = &[
     "in @INC",
 ];
 
-pub use prism_types::NO_MEMORY;
+pub use prism_diagnostics::error_summary::NO_MEMORY;
 
 /// What Python, ssh and gpg say of a socket whose path has more than 107 bytes.
 pub const NO_SOCKET: &[&str] = &[

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use prism_api::TaskView;
-use prism_types::{MessageMarker, Millis, Reason, TaskState, exit_text, telling_with};
+use prism_diagnostics::error_summary::summarize_failure as telling_with;
+use prism_types::{MessageMarker, Millis, Reason, TaskState, exit_text};
 use serde_json::Value;
 
 use super::id_of;

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use prism_api::{BeamStatus, BeamView, SweepView};
+use prism_diagnostics::error_summary::summarize_failure as telling_with;
 use prism_spec::csv_cell;
-use prism_types::{Millis, Reason, nearest, telling_with};
+use prism_types::{Millis, Reason, nearest};
 use serde_json::{Map, Value};
 
 use crate::exit::Failure;

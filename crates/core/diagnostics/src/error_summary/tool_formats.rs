@@ -1,7 +1,7 @@
 //! Locates the error in the output of well-known tools.
 
-use super::beside::{is_bare_stop, is_beside, is_usage};
-use super::marks;
+use super::error_keywords;
+use super::noise_lines::{is_bare_stop, is_beside, is_usage};
 
 /// What Python says of another program that failed and has said why itself.
 const OF_ANOTHER: [&str; 2] = ["CalledProcessError", "ChildFailedError"];
@@ -13,7 +13,7 @@ type Lines<'a, 'l> = &'l [&'a str];
 pub(super) fn told<'a>(said: Lines<'a, '_>) -> Option<&'a str> {
     let lines = &without_ignored(said)[..];
     of_tool(lines)
-        .or_else(|| marks::before_chatter(lines))
+        .or_else(|| error_keywords::before_chatter(lines))
         .or_else(|| last(lines, |line| !is_beside(line)))
         .or_else(|| npm(lines))
 }
@@ -186,7 +186,8 @@ fn python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         // Of a long way, the beginning may be cut off.
         let first = |begin| lines.iter().position(|line| line.starts_with(begin));
         let begin = first("Traceback ").or_else(|| first("  File \""));
-        told(&lines[..begin?]).filter(|line| marks::complains(line) || marks::names_program(line))
+        told(&lines[..begin?])
+            .filter(|line| error_keywords::complains(line) || error_keywords::names_program(line))
     };
     let own = ends.iter().rfind(own).copied();
     own.or_else(other).or(ends.last().copied())
@@ -277,12 +278,12 @@ fn perl<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
 /// Fortran begins what a program prints with one blank, and then says only that it has stopped.
 fn fortran<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let stop = last_at(lines, is_bare_stop)?;
-    let said = lines[..stop].iter().rev().take(marks::CHATTER_MAX);
+    let said = lines[..stop].iter().rev().take(error_keywords::CHATTER_MAX);
     let mut own = said
         .map(|line| line.strip_prefix(' ').unwrap_or(line))
         .filter(|line| !is_beside(line));
     let last = own.clone().next();
-    own.find(|line| marks::complains(line)).or(last)
+    own.find(|line| error_keywords::complains(line)).or(last)
 }
 
 /// FFmpeg: the part that failed says why, and then each that called it says that it failed too.
@@ -304,7 +305,7 @@ fn ffmpeg<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     match follows(lines[first]) {
         true => of_part.copied().or(Some(lines[first])),
         false => last(&lines[..end], |line| {
-            !is_beside(line) && marks::complains(line)
+            !is_beside(line) && error_keywords::complains(line)
         }),
     }
 }
@@ -324,7 +325,7 @@ fn open_mpi<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .last()?;
     let own: Vec<&str> = parts.step_by(2).flatten().copied().collect();
     let error = last(&own, |line| {
-        !is_beside(line) && marks::complains(line) && !line.contains("help")
+        !is_beside(line) && error_keywords::complains(line) && !line.contains("help")
     });
     error.or(notice.first().copied())
 }

@@ -1,10 +1,10 @@
 //! Summarises why a program failed from the end of its output.
 
-mod beside;
-mod marks;
-mod tools;
+mod error_keywords;
+mod noise_lines;
+mod tool_formats;
 
-use crate::{MessageMarker, Reason, signal_text};
+use prism_types::{MessageMarker, Reason, signal_text};
 
 /// Before the last line of standard output, where that is added to the last words of standard error.
 const OUTPUT_ENDED: &str = "its output ended with: ";
@@ -17,10 +17,14 @@ const OWN_NOTES: [MessageMarker; 3] = [
 ];
 
 /// The line of a program's last words that names the error. Empty if there is none.
-pub fn telling_line(text: &str) -> &str {
+pub fn find_error_line(text: &str) -> &str {
     let said = lines_of(text);
     // Of those that say nothing else, how they are used, or the last one with a word in it.
-    let usage = || said.iter().copied().find(|line| beside::is_usage(line));
+    let usage = || {
+        said.iter()
+            .copied()
+            .find(|line| noise_lines::is_usage(line))
+    };
     let words = || said.iter().copied().rfind(|line| has_words(line));
     // Not the source that Python shows beneath it.
     let warning = || {
@@ -28,12 +32,12 @@ pub fn telling_line(text: &str) -> &str {
             .copied()
             .rfind(|line| line.contains("Warning: "))
     };
-    tools::told(&said)
+    tool_formats::told(&said)
         .or_else(usage)
         .or_else(|| {
             said.iter()
                 .copied()
-                .rfind(|line| beside::is_bare_stop(line))
+                .rfind(|line| noise_lines::is_bare_stop(line))
         })
         .or_else(warning)
         .or_else(words)
@@ -45,7 +49,7 @@ pub fn telling_line(text: &str) -> &str {
 /// That line for people, with what it cannot be read without: the next where it ends with a colon, and what was said last after a
 /// traceback or an error among chatter. Nothing tells whether the program ended with that, or logged it and went on.
 /// Where standard error names no error, how standard output ended is told too.
-pub fn telling_words(text: &str) -> String {
+pub fn summarize_error(text: &str) -> String {
     match text.trim_end().rsplit_once('\n') {
         Some((errors, output)) if output.starts_with(OUTPUT_ENDED) => {
             format!("{}; {output}", words_of(errors))
@@ -70,12 +74,13 @@ pub const NO_MEMORY: &[&str] = &[
 ];
 
 /// An error in the last words of a program that ended well, as a pipe or a script does after a step of it has failed.
-pub fn passed_error(text: &str) -> Option<&str> {
-    let said = tools::without_ignored(&lines_of(text));
-    let is_error = |line: &&str| !beside::is_beside(line) && marks::is_surely_error(line);
-    let traced = tools::of_tool(&said)
+pub fn find_ignored_error(text: &str) -> Option<&str> {
+    let said = tool_formats::without_ignored(&lines_of(text));
+    let is_error =
+        |line: &&str| !noise_lines::is_beside(line) && error_keywords::is_surely_error(line);
+    let traced = tool_formats::of_tool(&said)
         .filter(|_| text.contains("Traceback ") || said.contains(&"Execution halted"));
-    let traced = traced.filter(|line| !beside::is_beside(line));
+    let traced = traced.filter(|line| !noise_lines::is_beside(line));
     let of_make = || {
         said.iter()
             .copied()
@@ -87,31 +92,32 @@ pub fn passed_error(text: &str) -> Option<&str> {
         .or_else(|| {
             text.lines()
                 .map(str::trim)
-                .find(|line| marks::tells_of_lost_work(line))
+                .find(|line| error_keywords::tells_of_lost_work(line))
         })
 }
 
 /// The last words without a traceback that the program got over before it failed in another way.
 pub fn since_error(text: &str) -> &str {
-    let (told, said) = (telling_line(text), lines_of(text));
+    let (told, said) = (find_error_line(text), lines_of(text));
     let at = text
         .rfind(told)
-        .filter(|_| tools::after_python(&said) == Some(told));
+        .filter(|_| tool_formats::after_python(&said) == Some(told));
     &text[at.unwrap_or(0)..]
 }
 
 fn words_of(text: &str) -> String {
-    let (told, said) = (telling_line(text), lines_of(text));
+    let (told, said) = (find_error_line(text), lines_of(text));
     let Some(at) = said.iter().rposition(|line| line.trim_start() == told) else {
         return told.to_owned();
     };
-    let after = tools::without_ignored(&said[at + 1..]);
+    let after = tool_formats::without_ignored(&said[at + 1..]);
     let (before, mut after) = (&said[..at], &after[..]);
     let mut words = told.to_owned();
-    let is_traced = tools::ends_traceback(before);
+    let is_traced = tool_formats::ends_traceback(before);
     let is_of_r = told.starts_with("Error") && after.contains(&"Execution halted");
-    let goes_on =
-        |next: &str| is_traced || tools::is_indented(next) || is_of_r && !beside::is_beside(next);
+    let goes_on = |next: &str| {
+        is_traced || tool_formats::is_indented(next) || is_of_r && !noise_lines::is_beside(next)
+    };
     // R has a long call before the colon, and the message matters more.
     let call = told
         .split_once('(')
@@ -140,14 +146,17 @@ fn words_of(text: &str) -> String {
     {
         return format!("{words} {detail}");
     }
-    if !is_traced && tools::of_tool(&tools::without_ignored(&said)).is_some() {
+    if !is_traced && tool_formats::of_tool(&tool_formats::without_ignored(&said)).is_some() {
         // Python names the command that this line may be of.
-        return match after.last().filter(|last| tools::is_of_another(last)) {
+        return match after
+            .last()
+            .filter(|last| tool_formats::is_of_another(last))
+        {
             Some(last) => format!("{words}; then: {last}"),
             None => words,
         };
     }
-    let is_own = |line: &&&str| !beside::is_beside(line) && !tools::is_of_another(line);
+    let is_own = |line: &&&str| !noise_lines::is_beside(line) && !tool_formats::is_of_another(line);
     // What follows a rank's error is `torchrun`'s summary.
     if after.iter().any(|line| line.contains("ChildFailedError")) {
         return words;
@@ -155,7 +164,7 @@ fn words_of(text: &str) -> String {
     match after.iter().rfind(is_own) {
         Some(last) => format!("{words}; then: {last}"),
         None => match cause_before(before, told, is_traced) {
-            Some(cause) if marks::complains(told) => format!("{words}; before: {cause}"),
+            Some(cause) if error_keywords::complains(told) => format!("{words}; before: {cause}"),
             Some(cause) => format!("{cause}; then: {words}"),
             None => words,
         },
@@ -164,32 +173,31 @@ fn words_of(text: &str) -> String {
 
 /// What a step may have said, where the last line is that of the script around it: `failed at line 3`, or `see the log`.
 fn cause_before<'a>(before: &[&'a str], told: &str, is_traced: bool) -> Option<&'a str> {
-    let before = tools::without_ignored(before);
-    let is_own = |line: &&str| !beside::is_beside(line) && !tools::is_of_another(line);
+    let before = tool_formats::without_ignored(before);
+    let is_own = |line: &&str| !noise_lines::is_beside(line) && !tool_formats::is_of_another(line);
     let mut own = before.into_iter().rev().filter(is_own);
-    let found = match (is_traced, marks::complains(told)) {
-        (true, _) => own.next().filter(|_| tools::is_of_another(told)),
-        (false, true) if marks::names_program(told) && !told.contains("fail") => None,
+    let found = match (is_traced, error_keywords::complains(told)) {
+        (true, _) => own.next().filter(|_| tool_formats::is_of_another(told)),
+        (false, true) if error_keywords::names_program(told) && !told.contains("fail") => None,
         (false, true) => {
             let mut own = own.filter(|line| *line != told);
-            let near = own
-                .by_ref()
-                .take(2)
-                .find(|line| marks::complains(line) || marks::names_program(line));
+            let near = own.by_ref().take(2).find(|line| {
+                error_keywords::complains(line) || error_keywords::names_program(line)
+            });
             // In a pipe each program complains of the one before it.
             let run = own
-                .take(marks::CHATTER_MAX)
-                .take_while(|line| marks::complains(line));
+                .take(error_keywords::CHATTER_MAX)
+                .take_while(|line| error_keywords::complains(line));
             near.map(|near| {
-                run.filter(|line| marks::is_marked(line))
+                run.filter(|line| error_keywords::is_marked(line))
                     .last()
-                    .filter(|_| marks::is_of_input(near))
+                    .filter(|_| error_keywords::is_of_input(near))
                     .unwrap_or(near)
             })
         }
         (false, false) => own
-            .take(marks::CHATTER_MAX)
-            .find(|line| marks::complains(line)),
+            .take(error_keywords::CHATTER_MAX)
+            .find(|line| error_keywords::complains(line)),
     };
     found.filter(|line| *line != told)
 }
@@ -197,20 +205,20 @@ fn cause_before<'a>(before: &[&'a str], told: &str, is_traced: bool) -> Option<&
 /// The line of standard output that names the error, where the last words of standard error do not; else one that says how it ended.
 pub fn error_in_output(errors: &str, output: impl FnOnce() -> String) -> Option<String> {
     let said = lines_of(errors);
-    let own = tools::told(&said);
-    let is_named = tools::of_tool(&tools::without_ignored(&said)).is_some()
-        || own.is_some_and(marks::complains)
-        || said.iter().any(|line| beside::is_usage(line));
+    let own = tool_formats::told(&said);
+    let is_named = tool_formats::of_tool(&tool_formats::without_ignored(&said)).is_some()
+        || own.is_some_and(error_keywords::complains)
+        || said.iter().any(|line| noise_lines::is_usage(line));
     if is_named {
         return None;
     }
     let output = output();
-    let told = telling_line(&output);
+    let told = find_error_line(&output);
     let small = told.to_lowercase();
     let words = ["error", "fatal", "fail", "cannot", "not found", "missing"];
     // A line of its own in standard error gives way only to what is surely an error.
-    let is_error =
-        marks::is_marked(told) || own.is_none() && words.iter().any(|word| small.contains(word));
+    let is_error = error_keywords::is_marked(told)
+        || own.is_none() && words.iter().any(|word| small.contains(word));
     let has_only_warned = own.is_none() && errors.contains("Warning") && has_words(told);
     match is_error || has_only_warned {
         true => Some(told.to_owned()),
@@ -278,23 +286,23 @@ fn has_words(line: &str) -> bool {
 }
 
 /// Why a task failed, in one line: of a program that says itself that it failed, that is what it said last.
-pub fn telling(reason: Option<Reason>, message: &str) -> &str {
+fn failure_line(reason: Option<Reason>, message: &str) -> &str {
     match reason {
-        Some(Reason::ExitCode | Reason::Signal) => telling_line(message),
+        Some(Reason::ExitCode | Reason::Signal) => find_error_line(message),
         _ => message.lines().next().unwrap_or_default(),
     }
 }
 
 /// The same with the signal that ended it: `signal 11 (segmentation fault): reading a.csv`.
-pub fn telling_with(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
+pub fn summarize_failure(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
     let told = match reason {
         Some(Reason::ExitCode | Reason::Signal) => match message.split_once('\n') {
             Some((limit, said)) if MessageMarker::any_in(&OWN_NOTES, limit) => {
-                format!("{}: {limit}", telling_words(said))
+                format!("{}: {limit}", summarize_error(said))
             }
-            _ => telling_words(message),
+            _ => summarize_error(message),
         },
-        _ => telling(reason, message).to_owned(),
+        _ => failure_line(reason, message).to_owned(),
     };
     let signal = signal.filter(|_| reason == Some(Reason::Signal));
     match signal.map(signal_text) {
@@ -311,14 +319,14 @@ mod tests {
     fn a_limit_is_told_before_what_the_program_said() {
         let message = "its memory reached the limit of 1 GiB\nKilled";
         let limit = "its memory reached the limit of 1 GiB";
-        assert_eq!(telling(Some(Reason::OutOfMemory), message), limit);
-        assert_eq!(telling(Some(Reason::ExitCode), message), "Killed");
+        assert_eq!(failure_line(Some(Reason::OutOfMemory), message), limit);
+        assert_eq!(failure_line(Some(Reason::ExitCode), message), "Killed");
     }
 
     #[test]
     fn a_limit_of_processes_is_told_after_the_error_that_it_caused() {
         let limit = "the limit of 256 processes and threads was hit once";
-        let told = telling_with(
+        let told = summarize_failure(
             Some(Reason::ExitCode),
             None,
             &format!("{limit}\ncannot fork"),
@@ -328,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_signal_is_named_once() {
-        let told = |message| telling_with(Some(Reason::Signal), Some(11), message);
+        let told = |message| summarize_failure(Some(Reason::Signal), Some(11), message);
         assert_eq!(told("reading\n"), "signal 11 (segmentation fault): reading");
         let unsaid = "signal 11 (segmentation fault) ended it";
         assert_eq!(told(unsaid), unsaid);

@@ -2,7 +2,7 @@
 
 mod recorded;
 
-use prism_types::{error_in_output, telling_line, telling_words};
+use prism_diagnostics::error_summary::{error_in_output, find_error_line, summarize_error};
 use recorded::RECORDED;
 
 /// What a program printed, and the line that tells.
@@ -184,21 +184,21 @@ const PRINTED: &[(&str, &str)] = &[
 #[test]
 fn the_line_that_names_the_error_is_told() {
     for (text, line) in PRINTED {
-        assert_eq!(telling_line(text), *line);
+        assert_eq!(find_error_line(text), *line);
     }
 }
 
 #[test]
 fn the_line_that_names_the_error_of_a_real_tool_is_told() {
     for (call, text, line) in RECORDED {
-        assert_eq!(telling_line(text), *line, "{call}");
+        assert_eq!(find_error_line(text), *line, "{call}");
     }
 }
 
 #[test]
 fn a_program_that_only_says_how_it_is_used_is_told_so() {
     let said = "Usage: load.py FILE\n  FILE  the table\n";
-    assert_eq!(telling_line(said), "Usage: load.py FILE");
+    assert_eq!(find_error_line(said), "Usage: load.py FILE");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn what_is_said_last_after_a_traceback_is_told_too() {
         ),
         ("KeyError: 'a'\nmake: *** [all] Error 1\n", "KeyError: 'a'"),
     ] {
-        assert_eq!(telling_words(&format!("{way}{end}")), told);
+        assert_eq!(summarize_error(&format!("{way}{end}")), told);
     }
 }
 
@@ -223,8 +223,8 @@ fn what_is_said_last_after_a_traceback_is_told_too() {
 fn an_error_that_goes_on_in_the_next_line_is_told_whole() {
     let of_r = "Error in read.table(file = file, header = header,  : \n  no lines available in input\nExecution halted\n";
     let told = "Error in read.table(…): no lines available in input";
-    assert_eq!(telling_words(of_r), told);
-    assert_eq!(telling_words("missing:\n  a.csv\n"), "missing: a.csv");
+    assert_eq!(summarize_error(of_r), told);
+    assert_eq!(summarize_error("missing:\n  a.csv\n"), "missing: a.csv");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn an_error_is_told_before_the_chatter_of_a_pipeline() {
             "fit: no rows",
         ),
     ] {
-        assert_eq!(telling_words(text), told);
+        assert_eq!(summarize_error(text), told);
     }
 }
 
@@ -282,11 +282,11 @@ fn a_warning_is_no_reason_and_an_error_of_r_is_told_past_its_colons() {
             "Error in dyn.load(…): unable to load 'a.so': no such file",
         ),
     ] {
-        assert_eq!(telling_words(said), told);
+        assert_eq!(summarize_error(said), told);
     }
     let warned = "a.py:2: RuntimeWarning: divide by zero\n  loss = np.log(0)\n";
     assert_eq!(
-        telling_line(warned),
+        find_error_line(warned),
         "a.py:2: RuntimeWarning: divide by zero"
     );
     let printed = error_in_output(warned, || "diverged at step 3\n".to_owned());
@@ -318,11 +318,11 @@ fn where_it_is_open_which_line_is_the_cause_both_are_told() {
             "the table is empty; then: see the log",
         ),
     ] {
-        assert_eq!(telling_words(&said), told);
+        assert_eq!(summarize_error(&said), told);
     }
     let added = error_in_output("loading\n", || "diverged\n".to_owned()).unwrap();
     assert_eq!(
-        telling_words(&format!("loading\n{added}\n")),
+        summarize_error(&format!("loading\n{added}\n")),
         "loading; its output ended with: diverged"
     );
 }
@@ -331,9 +331,12 @@ fn where_it_is_open_which_line_is_the_cause_both_are_told() {
 fn what_a_launcher_says_afterwards_does_not_hide_the_error() {
     let rule = "-".repeat(74);
     let notice = format!("{rule}\nMPI_ABORT was invoked\nYou may or may not see output\n{rule}\n");
-    assert_eq!(telling_words(&notice), "MPI_ABORT was invoked");
+    assert_eq!(summarize_error(&notice), "MPI_ABORT was invoked");
     for after in [&*notice, "parallel: This job failed:\nsim 7\n"] {
-        assert_eq!(telling_words(&format!("bad cell 7\n{after}")), "bad cell 7");
+        assert_eq!(
+            summarize_error(&format!("bad cell 7\n{after}")),
+            "bad cell 7"
+        );
     }
 }
 
@@ -341,10 +344,13 @@ fn what_a_launcher_says_afterwards_does_not_hide_the_error() {
 fn of_make_the_target_that_failed_is_told() {
     let failed = "make: *** [Makefile:3: r] Error 1";
     let ignored = "rm: cannot remove 'old': No such file or directory\nmake: [Makefile:2: r] Error 1 (ignored)";
-    assert_eq!(telling_words(&format!("{ignored}\n{failed}\n")), failed);
+    assert_eq!(summarize_error(&format!("{ignored}\n{failed}\n")), failed);
     let later = "converted b\n".repeat(12) + "make: Target 'all' not remade because of errors.";
     let told = "gzip: a.gz: unexpected end of file";
-    assert_eq!(telling_words(&format!("{told}\n{failed}\n{later}\n")), told);
+    assert_eq!(
+        summarize_error(&format!("{told}\n{failed}\n{later}\n")),
+        told
+    );
 }
 
 #[test]
@@ -357,14 +363,14 @@ fn of_tests_the_one_that_failed_is_told() {
             "--- PASS: TestError (0.00s)\nFAIL",
         ),
     ] {
-        assert_eq!(telling_words(&format!("{failed}\n{rest}\n")), failed);
+        assert_eq!(summarize_error(&format!("{failed}\n{rest}\n")), failed);
     }
 }
 
 #[test]
 fn of_an_object_the_error_is_told() {
     let text = "{\n  \"error\": \"no rows\",\n  \"rows\": 0\n}\n";
-    assert_eq!(telling_words(text), "\"error\": \"no rows\",");
+    assert_eq!(summarize_error(text), "\"error\": \"no rows\",");
 }
 
 #[test]
@@ -381,7 +387,7 @@ fn the_first_error_of_a_pipe_is_told() {
         "[main_samview] fail to read the header\nsamtools sort: failed to read header",
         "Failed to read from standard input\nFailed to read from standard input",
     ] {
-        let told = telling_words(&format!("{missing}\n{later}\n"));
+        let told = summarize_error(&format!("{missing}\n{later}\n"));
         assert!(told.ends_with(missing), "{told}");
     }
 }
@@ -390,9 +396,9 @@ fn the_first_error_of_a_pipe_is_told() {
 fn help_is_not_taken_for_the_error() {
     let (usage, error) = ("Usage: tool [options]", "***** ERROR: no option -x *****");
     let help = format!("Version: 2\nSummary: Finds overlaps.\n{usage}\n  -a FILE\n");
-    assert_eq!(telling_line(&format!("{help}{error}\n")), error);
+    assert_eq!(find_error_line(&format!("{help}{error}\n")), error);
     assert_eq!(
-        telling_line(&format!("{help}Note: see the manual.\n")),
+        find_error_line(&format!("{help}Note: see the manual.\n")),
         usage
     );
 }
@@ -401,7 +407,7 @@ fn help_is_not_taken_for_the_error() {
 fn the_details_of_a_database_do_not_hide_its_error() {
     let error = "ERROR:  null value in column \"d\"";
     for end in ["", "import failed\n"] {
-        let told = telling_words(&format!(
+        let told = summarize_error(&format!(
             "{error}\nDETAIL:  Failing row contains (4, null).\nCONTEXT:  COPY t, line 1\n{end}"
         ));
         assert!(told.contains(error), "{told}");
@@ -415,7 +421,7 @@ fn a_traceback_is_read_behind_the_name_of_its_process() {
             "{of}Traceback (most recent call last):\n{of}  File \"t.py\", line 3\n{of}ValueError: labels\n"
         );
         let launcher = "failed (exitcode: 1)\nTraceback (most recent call last):\n  File \"run.py\", line 1\nChildFailedError:\n[0]:\n";
-        assert_eq!(telling_words(&(own + launcher)), "ValueError: labels");
+        assert_eq!(summarize_error(&(own + launcher)), "ValueError: labels");
     }
 }
 
@@ -427,23 +433,26 @@ fn what_fortran_said_before_it_stopped_is_told() {
         "ERROR STOP \n\nError termination. Backtrace:\n#0  0x7f in ???",
     ] {
         assert_eq!(
-            telling_words(&format!(" step 1\n {error}\n{stop}\n")),
+            summarize_error(&format!(" step 1\n {error}\n{stop}\n")),
             error
         );
         let printed = error_in_output(stop, || format!(" step 1\n {error}\n"));
         assert_eq!(printed.as_deref(), Some(error));
     }
-    assert_eq!(telling_words("STOP 2\n"), "STOP 2");
+    assert_eq!(summarize_error("STOP 2\n"), "STOP 2");
 }
 
 #[test]
 fn figures_and_warnings_of_a_success_are_no_errors() {
     let chatter =
         "Test Error: 0.25\nsummary: 0 failed\nWARNING: cache: No such file or directory\n";
-    assert_eq!(prism_types::passed_error(chatter), None);
+    assert_eq!(
+        prism_diagnostics::error_summary::find_ignored_error(chatter),
+        None
+    );
     let error = "gzip: a.gz: unexpected end of file";
     assert_eq!(
-        prism_types::passed_error(&format!("{error}\n{chatter}")),
+        prism_diagnostics::error_summary::find_ignored_error(&format!("{error}\n{chatter}")),
         Some(error)
     );
 }
@@ -462,7 +471,7 @@ fn the_failed_step_of_a_pipe_is_found() {
         "a.mp4: Invalid data found when processing input",
     ] {
         assert_eq!(
-            prism_types::passed_error(&format!("{error}\ndone\n")),
+            prism_diagnostics::error_summary::find_ignored_error(&format!("{error}\ndone\n")),
             Some(error)
         );
     }
@@ -487,7 +496,10 @@ fn what_follows_the_error_of_a_checker_does_not_hide_it() {
             "For more information:\n  wiki",
         ),
     ] {
-        assert_eq!(telling_words(&format!("{before}{error}\n{after}\n")), error);
+        assert_eq!(
+            summarize_error(&format!("{before}{error}\n{after}\n")),
+            error
+        );
     }
 }
 
@@ -495,14 +507,17 @@ fn what_follows_the_error_of_a_checker_does_not_hide_it() {
 fn a_warning_of_lost_values_is_told() {
     let lost = "scheduled core 2 encountered error in user code";
     let said = format!("Warning message:\nIn mclapply(1:8, f) :\n  {lost}\n");
-    assert_eq!(prism_types::passed_error(&said), Some(lost));
+    assert_eq!(
+        prism_diagnostics::error_summary::find_ignored_error(&said),
+        Some(lost)
+    );
 }
 
 #[test]
 fn the_cause_of_an_error_of_node_is_told() {
     let said = "TypeError: fetch failed\n    at x {\n  [cause]: Error: connect ECONNREFUSED\n}\n";
     assert_eq!(
-        telling_words(said),
+        summarize_error(said),
         "TypeError: fetch failed: Error: connect ECONNREFUSED"
     );
 }

@@ -1,6 +1,6 @@
 //! Keywords that identify an error line in any program's output.
 
-use super::beside::is_beside;
+use super::noise_lines::is_beside;
 
 /// What hardly stands in any other line.
 const MARKS: &[&str] = &[

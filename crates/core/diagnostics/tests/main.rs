@@ -1,0 +1,3 @@
+//! Integration tests of `prism-diagnostics`, linked into one program.
+
+mod error_summary;

@@ -1,3 +1,0 @@
-//! Integration tests of `prism-types`, linked into one program.
-
-mod telling;

@@ -395,7 +395,7 @@ mod tests {
     fn help_renders_and_names_only_verbs_that_exist() {
         let mut root = Cli::command();
         root.build();
-        let mut texts: Vec<String> = crate::pages::ALL
+        let mut texts: Vec<String> = crate::error_pages::ALL
             .iter()
             .map(|(_, p)| (*p).to_owned())
             .collect();

@@ -5,37 +5,37 @@
 
 mod attach_args;
 mod broken_pipe;
+mod bulk;
 mod cli;
 pub mod context;
 pub mod dirs;
 mod environment;
+mod error_pages;
 mod examples;
 mod exit;
-mod habits;
 mod input;
 pub mod kept_context;
-mod links;
+mod lints;
 mod listing;
 mod local;
 mod manual;
+mod missing_files;
 mod output;
-mod own_node;
-mod pages;
 mod project;
 mod script_file;
-mod sent_folder;
 mod server;
+mod server_hints;
+mod server_startup;
 mod settings;
-mod several;
 pub mod signals;
 mod spec_file;
-mod starting;
 mod stdio;
+mod symlinks;
 mod ulimits;
-mod unsent;
+mod upload_filter;
+mod usage_error;
 mod verb;
 mod volumes;
-mod wrong;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -56,7 +56,7 @@ use verb::sweep::SweepCommand;
 pub fn main() -> ExitCode {
     let cli = match read_command_line() {
         Ok(cli) => cli,
-        Err(e) => return wrong::line(&e),
+        Err(e) => return usage_error::line(&e),
     };
     let mut out = Out::stdio(cli.globals.output, cli.globals.verbose);
     out.outlives_reader = broken_pipe::has_outcome(&cli.command);
@@ -105,7 +105,7 @@ pub fn fail(code: &'static str, exit: u8, message: &str, next: Option<&str>) -> 
 
 /// Help and version as they are; a wrong command line as `prismctl` tells it. For `prismd`.
 pub fn wrong_line(e: &clap::Error) -> ExitCode {
-    wrong::line(e)
+    usage_error::line(e)
 }
 
 /// `prismctl server recover` on a directory. For `prismd`.
@@ -154,7 +154,7 @@ fn dispatch(cli: Cli, out: &Out) -> Done {
 
 /// Whether `run` would do without a server, so that its own images, volumes and secrets are meant. Says so.
 fn is_for_runs_here(globals: &Globals, out: &Out) -> Result<bool, Failure> {
-    let is_so = starting::target(globals)?
+    let is_so = server_startup::target(globals)?
         .as_ref()
         .is_none_or(verb::run::is_gone);
     if is_so {
@@ -173,7 +173,7 @@ fn without_server(command: Command, out: &Out) -> Done {
     let retried_here = is_retry_of_run(&command);
     finish(runtime()?, async {
         if let Command::Job(command) = &command
-            && let Some(done) = verb::job::here::several(command, out).await
+            && let Some(done) = verb::job::local_runs::several(command, out).await
         {
             return done;
         }
@@ -184,10 +184,10 @@ fn without_server(command: Command, out: &Out) -> Done {
                 Some(verb::job::remove_here(&args, out).await)
             }
             (Command::Job(JobCommand::Ls { list, which }), _) => {
-                verb::job::here::jobs(&list, &which, out).await
+                verb::job::local_runs::jobs(&list, &which, out).await
             }
             (Command::Sweep(SweepCommand::Ls { list, which }), _) => {
-                verb::job::here::sweeps(&list, &which, out, verb::sweep::listing).await
+                verb::job::local_runs::sweeps(&list, &which, out, verb::sweep::listing).await
             }
             (Command::Sweep(SweepCommand::Compare { sweeps }), _) => {
                 Some(verb::sweep::compare(&sweeps, None, out).await)
@@ -281,7 +281,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
     if let Some(namespace) = &globals.namespace {
         verb::run::work_in(namespace);
     }
-    let Some(target) = starting::target(globals)? else {
+    let Some(target) = server_startup::target(globals)? else {
         return without_server(command, out);
     };
     if !target.named && is_meant_here(&command, &target, globals, out)? {

@@ -186,7 +186,8 @@ pub fn note_unsent(spec: &JobSpec, out: &Out) {
         ));
     }
     if !unsent.is_empty() {
-        let flag = |path: &String| match crate::unsent::environment_of(Path::new("."), path) {
+        let flag = |path: &String| match crate::missing_files::environment_of(Path::new("."), path)
+        {
             Some(folder) => format!("--volume {}", quoted(folder)),
             None => format!("--file {}", quoted(path)),
         };

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Out, written};
+use crate::output::{Out, exact_numbers};
 use crate::settings::Target;
 
 /// A server to ask.
@@ -177,7 +177,7 @@ impl Server {
             ask = ask.maybe("namespace", self.target.namespace.as_ref());
         }
         let started = std::time::Instant::now();
-        let answer = self.client.ask_with(ask, written::read).await;
+        let answer = self.client.ask_with(ask, exact_numbers::read).await;
         if self.verbose {
             let how = if answer.is_ok() { "answered" } else { "failed" };
             let _ = writeln!(
@@ -300,7 +300,7 @@ impl From<ClientError> for Failure {
                 Fault::Unreachable,
                 format!("cannot reach the server at {address}: {why}; nothing was sent"),
             )
-            .next(crate::own_node::how_to_start_again(&address)),
+            .next(crate::server_hints::how_to_start_again(&address)),
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(
                     Exit::Unreachable,

@@ -8,7 +8,7 @@ use prism_types::{Fault, Millis, Name, nearest, parse_duration};
 use crate::context::{self, Contexts, Trusted};
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
-use crate::own_node::{how_to_share_machine, how_to_start, node_of_machine};
+use crate::server_hints::{how_to_share_machine, how_to_start, node_of_machine};
 
 /// Flags accepted by every subcommand.
 #[derive(Args, Clone, Debug, Default)]

@@ -11,7 +11,7 @@ use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
 use crate::output::text::quoted;
-use crate::sent_folder::SentFolder;
+use crate::upload_filter::SentFolder;
 use crate::{script_file, volumes};
 
 /// What messages call `-`.

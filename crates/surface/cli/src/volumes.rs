@@ -116,7 +116,7 @@ fn again_by_link(submission: &Submission, directory: &Path) -> Vec<VolumeSpec> {
         let link = typed.ancestors().filter(|at| at.is_symlink()).last()?;
         let is_free = typed.is_absolute()
             && !typed.starts_with(TASK_DIR)
-            && !crate::links::is_of_system(&typed);
+            && !crate::symlinks::is_of_system(&typed);
         let at = typed
             .to_str()
             .filter(|at| !at.contains(':') && !at.contains("/.."))?;

@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use crate::missing_files::ends_path;
 use crate::output::text::quoted;
-use crate::unsent::ends_path;
 
 /// Whether a sandbox has that path of the machine.
 fn is_in_sandboxes(path: &Path) -> bool {
@@ -124,8 +124,8 @@ pub fn editable_sources(environment: &Path) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::error_patterns::not_found;
     use super::super::shell::of_shell;
-    use super::super::words::not_found;
     use super::*;
 
     #[test]

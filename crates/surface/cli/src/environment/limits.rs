@@ -3,7 +3,7 @@
 use prism_spec::JobSpec;
 use prism_types::MessageMarker;
 
-use super::words::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
+use super::error_patterns::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
 use crate::output::{Out, human};
 
 /// Names the limit that its last words speak of. Those of this shell count only if it `ran_here`, without a server.

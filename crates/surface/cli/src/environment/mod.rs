@@ -1,12 +1,12 @@
 //! Hints for tasks that failed because they lack something the user's shell has: files, packages, programs,
 //! memory or network access.
 
+mod error_patterns;
 mod installed;
 mod limits;
-mod plain;
 mod sandbox;
 mod shell;
-mod words;
+mod unsandboxed;
 
 use prism_api::{Op, TaskView};
 use prism_client::Ask;
@@ -14,13 +14,13 @@ use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::TaskState;
 
 use crate::listing::pages;
+use crate::missing_files::{NO_FILE, Origin};
 use crate::output::Out;
 use crate::server::{Server, typed};
-use crate::unsent::{NO_FILE, Origin};
+use error_patterns::{IN_PROJECT, NO_MODULE, says};
 pub use installed::editable_sources;
 use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
-use words::{IN_PROJECT, NO_MODULE, says};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
 pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
@@ -39,7 +39,7 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
         limits::note_of_limits(spec, message, server.is_embedded, out);
         note_missing_of(spec, is_plain, message, origin, out);
         if is_plain {
-            plain::note_of_plain(&task, server.is_embedded, out);
+            unsandboxed::note_of_plain(&task, server.is_embedded, out);
         }
     }
 }

@@ -7,12 +7,12 @@ use prism_sandbox::IDS;
 use prism_spec::{ImageRef, JobSpec};
 use prism_types::MessageMarker;
 
+use super::error_patterns::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
 use super::installed::{editable_sources, library_folder, shown_to_tasks};
 use super::shell::of_shell;
-use super::words::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
+use crate::missing_files::{NO_FILE, ends_path};
 use crate::output::Out;
 use crate::output::text::quoted;
-use crate::unsent::{NO_FILE, ends_path};
 use crate::volumes;
 
 /// What only a sandbox lacks.

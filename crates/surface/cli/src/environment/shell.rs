@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{IsolationSpec, JobSpec};
 
-use super::words::{NO_VARIABLE, not_found, says};
+use super::error_patterns::{NO_VARIABLE, not_found, says};
+use crate::missing_files::{NO_FILE, ends_path};
 use crate::output::Out;
 use crate::output::text::quoted;
-use crate::unsent::{NO_FILE, ends_path};
 
 /// What this shell has by its home and its variables.
 pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {

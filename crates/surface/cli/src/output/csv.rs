@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::written;
+use super::exact_numbers;
 
 /// The columns of a table, in the order in which they were first seen.
 #[derive(Debug, Default)]
@@ -81,11 +81,11 @@ fn flat(item: &Value) -> Vec<(String, String)> {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(text) => match written::number(text) {
+        Value::String(text) => match exact_numbers::number(text) {
             Some(number) => number.to_owned(),
             None => text.clone(),
         },
-        other => written::json(other),
+        other => exact_numbers::json(other),
     }
 }
 

@@ -4,19 +4,19 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::{text, written};
+use super::{exact_numbers, text};
 
 /// Indented JSON, ended by a newline.
 pub fn json(value: &Value) -> String {
     let pretty = serde_json::to_string_pretty(value).expect("a JSON value has only text keys");
-    let mut out = safe_json(&written::unmarked(&pretty));
+    let mut out = safe_json(&exact_numbers::unmarked(&pretty));
     out.push('\n');
     out
 }
 
 /// JSON on one line, ended by a newline.
 pub fn json_line(value: &Value) -> String {
-    let mut out = safe_json(&written::json(value));
+    let mut out = safe_json(&exact_numbers::json(value));
     out.push('\n');
     out
 }
@@ -135,7 +135,7 @@ fn child(out: &mut String, v: &Value, indent: usize) {
 
 fn leaf(out: &mut String, v: &Value) {
     match v {
-        Value::String(s) => match written::number(s) {
+        Value::String(s) => match exact_numbers::number(s) {
             Some(text) => number(out, text),
             None => scalar(out, s),
         },

@@ -2,13 +2,13 @@
 
 pub mod csv;
 pub mod doc;
+pub mod exact_numbers;
 pub mod human;
 pub mod live;
 pub mod screen;
 pub mod spool;
 pub mod table;
 pub mod text;
-pub mod written;
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

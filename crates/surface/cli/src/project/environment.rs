@@ -120,7 +120,7 @@ fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
         .values()
         .filter(|blob| blob.len() < 64 << 10)
         .filter_map(|blob| str::from_utf8(blob).ok());
-    let mut words = crate::habits::texts(&submission.spec)
+    let mut words = crate::lints::texts(&submission.spec)
         .map(String::as_str)
         .chain(scripts)
         .flat_map(|text| text.split(|c: char| c.is_whitespace() || ";|&(`'\"".contains(c)));

@@ -157,7 +157,7 @@ fn refuse_moved_script(spec: &JobSpec, directory: &Path, root: &Path) -> Result<
                 .iter()
                 .any(|ending| file.path.ends_with(ending));
         is_script
-            && crate::habits::texts(spec).any(|word| word.trim_start_matches("./") == file.path)
+            && crate::lints::texts(spec).any(|word| word.trim_start_matches("./") == file.path)
     };
     let directory = directory.join(".").canonicalize().unwrap_or_default();
     for file in spec.files.iter().filter(is_run) {

@@ -7,11 +7,11 @@ use prism_types::{FailureCause, Reason, TimeMs};
 use serde_json::json;
 
 use crate::environment::note_missing;
+use crate::error_pages;
 use crate::exit::{Done, Exit, Failure};
+use crate::missing_files::Origin;
 use crate::output::{Column, Format, Out, Table, human, text};
-use crate::pages;
 use crate::server::{Server, typed};
-use crate::unsent::Origin;
 use prism_client::{Ask, with_candidate_causes};
 
 /// Explain the state of a job, task, sandbox or node, or an error code.
@@ -36,18 +36,20 @@ impl ExplainArgs {
 
     /// Prints the page of a code; `None` when the subject is something that a server knows.
     pub fn page(&self, out: &Out) -> Option<Done> {
-        if let Some((code, page)) = pages::find(&self.subject) {
+        if let Some((code, page)) = error_pages::find(&self.subject) {
             let printed = match out.format {
                 Format::Table => match out.width() {
-                    Some(columns) => out.print(&text::page(&pages::plain_links(page), columns)),
-                    None => out.print(&pages::plain_links(page)),
+                    Some(columns) => {
+                        out.print(&text::page(&error_pages::plain_links(page), columns))
+                    }
+                    None => out.print(&error_pages::plain_links(page)),
                 },
                 _ => out.doc(&json!({"code": code, "page": page}), Table::fields),
             };
             return Some(printed.map(|()| Exit::Ok));
         }
-        pages::looks_like_code(&self.subject).then(|| {
-            let near = pages::near(&self.subject)
+        error_pages::looks_like_code(&self.subject).then(|| {
+            let near = error_pages::near(&self.subject)
                 .map_or(String::new(), |n| format!("; did you mean {n}?"));
             Err(
                 Failure::usage(format!("there is no code {}{near}", self.subject))

@@ -7,7 +7,7 @@ use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op};
 use prism_types::{Fault, MessageMarker, Reason, TimeMs};
 use serde_json::Value;
 
-use super::sandbox::on_nodes::note_kept_on;
+use super::sandbox::node_storage::note_kept_on;
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{Column, Format, Out, Table, human};

@@ -94,7 +94,7 @@ fn look(dir: &Path) -> Vec<Capability> {
 /// When the output cannot be written. What is missing on the machine is no error but the exit code 1.
 pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
     // A server that is about to be ready is no trouble. What is wrong with the contexts is told below.
-    let _waited = crate::starting::target(globals);
+    let _waited = crate::server_startup::target(globals);
     let host = host();
     // Where `run` keeps its data: what works depends on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);

@@ -19,12 +19,12 @@ pub fn troubles() -> Vec<Capability> {
 
 /// The command that starts the service of an address, if somebody has stopped that.
 pub fn start_if_stopped(address: &str) -> Option<&'static str> {
-    let scope = crate::own_node::service_at(address)?;
+    let scope = crate::server_hints::service_at(address)?;
     let shown = output(&format!(
         "systemctl{scope} show prismd.service --property=ActiveState"
     ));
     (shown.trim() == "ActiveState=inactive")
-        .then(|| crate::own_node::how_to_start("", !scope.is_empty()))
+        .then(|| crate::server_hints::how_to_start("", !scope.is_empty()))
 }
 
 /// An account's systemd keeps the groups of the login that started it, and gives them to its server.

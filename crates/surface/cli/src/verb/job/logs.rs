@@ -1,8 +1,8 @@
 //! `job logs`: print or follow the output of a task.
 
-mod absent;
 mod all;
 mod in_order;
+mod unavailable;
 
 use std::cell::Cell;
 use std::path::PathBuf;

@@ -1,18 +1,18 @@
 //! `job`: subcommand definitions and job tables.
 
+mod cancel;
 pub mod files;
-mod gaps;
-pub mod here;
+pub mod local_runs;
 mod logs;
-mod many;
+mod missing_results;
 mod remove;
 mod result_lines;
 mod results;
 mod retry;
+mod submission_args;
 mod submit;
 mod wait;
 mod wait_all;
-mod what;
 
 use clap::Subcommand;
 use prism_api::{JobView, Op};
@@ -25,14 +25,14 @@ use crate::listing::{ListArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
-pub use gaps::Gaps;
 pub(crate) use logs::{MixedAttempts, copy, follow_output};
+pub use missing_results::Gaps;
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
+pub use submission_args::WhatArgs;
 pub use submit::{if_it_fits, never, send, warn};
 pub use wait::end_unknown;
 pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
-pub use what::WhatArgs;
 
 /// Told to who gives work a `--timeout`.
 pub const NO_TIME_LIMIT: &str =
@@ -84,7 +84,7 @@ pub enum JobCommand {
     /// List or download the output files of tasks
     Files(files::FilesArgs),
     /// Cancel jobs or individual tasks; completed tasks keep their results
-    Cancel(many::CancelArgs),
+    Cancel(cancel::CancelArgs),
     /// Retry failed and cancelled tasks
     Retry(retry::RetryArgs),
     /// Stop scheduling a job's tasks; running tasks continue
@@ -258,7 +258,7 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Results(args) => return results::run(&args, server, out).await,
         JobCommand::Logs(args) => return logs::run(&args, server, out).await,
         JobCommand::Files(args) => return files::run(&args, server, out).await,
-        JobCommand::Cancel(args) => many::cancel(&args, server, out).await?,
+        JobCommand::Cancel(args) => cancel::cancel(&args, server, out).await?,
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, Op::JobRemove, server, out).await?,
         JobCommand::Pause { job } => act(Ask::new(Op::JobPause).at(job), server, out).await?,

@@ -4,10 +4,10 @@ use clap::Args;
 use prism_api::{JobView, Op};
 use prism_client::Ask;
 
+use crate::bulk;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Format, Out, Table};
 use crate::server::{Server, typed};
-use crate::several;
 use crate::verb::run;
 
 const WORDS: (&str, &str) = ("removed", "prismctl job ls");
@@ -49,7 +49,7 @@ pub async fn remove(args: &RemoveArgs, op: Op, server: &Server, out: &Out) -> Re
         ));
         Ok(())
     };
-    several::each(&args.each_once(), WORDS, out, one).await
+    bulk::each(&args.each_once(), WORDS, out, one).await
 }
 
 /// Removes runs that were made here without a server.
@@ -58,14 +58,14 @@ pub async fn remove(args: &RemoveArgs, op: Op, server: &Server, out: &Out) -> Re
 /// When there is no such run, or it goes on.
 pub async fn remove_here(args: &RemoveArgs, out: &Out) -> Done {
     let one = async |name: &str| {
-        let job = super::here::job(name)?;
+        let job = super::local_runs::job(name)?;
         let id = job.id.to_string();
         if run::shares_directory(&id) {
             let alone = async |server: &Server| {
                 server.ask(Ask::new(Op::JobRemove).at(&id)).await?;
                 run::forget(&id).map(|()| Exit::Ok)
             };
-            super::here::visit(&id, run::Visit::Peek, out, alone).await?;
+            super::local_runs::visit(&id, run::Visit::Peek, out, alone).await?;
         } else {
             run::remove(&id)?;
         }
@@ -75,6 +75,6 @@ pub async fn remove_here(args: &RemoveArgs, out: &Out) -> Done {
         ));
         Ok(())
     };
-    several::each(&args.each_once(), WORDS, out, one).await?;
+    bulk::each(&args.each_once(), WORDS, out, one).await?;
     Ok(Exit::Ok)
 }

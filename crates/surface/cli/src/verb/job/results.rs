@@ -11,7 +11,7 @@ use super::result_lines::ResultLines;
 use super::wait::scalar;
 use crate::exit::{Done, Exit, Failure};
 use crate::output::csv::Columns;
-use crate::output::{Column, Format, Out, Table, doc, human, text, written};
+use crate::output::{Column, Format, Out, Table, doc, exact_numbers, human, text};
 use crate::server::Server;
 
 /// Print the recorded result of each task, by index.
@@ -207,7 +207,7 @@ pub async fn csv(job: &str, state: Option<&str>, follow: bool, server: &Server, 
 /// # Errors
 /// When it is not JSON.
 pub fn parsed(line: &[u8]) -> Result<Value, Failure> {
-    written::read(&String::from_utf8_lossy(line)).map_err(|e| {
+    exact_numbers::read(&String::from_utf8_lossy(line)).map_err(|e| {
         Failure::failed(
             prism_types::Fault::NotPrism,
             format!("the server sent a result that is not JSON: {e}"),

@@ -4,13 +4,13 @@ use prism_api::{JobView, Op};
 use prism_client::Ask;
 use prism_types::{Bytes, JobState, MilliCpu, Reason};
 
-use super::many::oldest_first;
+use super::cancel::oldest_first;
 use super::{OnlyTasks, act, some};
+use crate::bulk;
 use crate::exit::Failure;
 use crate::listing::pages;
 use crate::output::Out;
 use crate::server::{Server, typed};
-use crate::several;
 
 /// Retry failed and cancelled tasks.
 #[derive(clap::Args, Debug)]
@@ -64,7 +64,7 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<
     };
     // One that runs after another is younger, and would end again at once if that had not been taken up before.
     let jobs = oldest_first(&args.jobs, server).await;
-    several::each(&jobs, ("retried", "prismctl job ls"), out, retry).await?;
+    bulk::each(&jobs, ("retried", "prismctl job ls"), out, retry).await?;
     out.note("retries use the originally submitted files; submit a new job to use changed files");
     let _only_a_note = note_followers(&jobs, server, out).await;
     Ok(())

@@ -7,13 +7,13 @@ use prism_spec::Submission;
 use prism_types::{FailureCause, Name};
 use serde_json::Value;
 
+use super::submission_args::WhatArgs;
 use super::wait;
-use super::what::WhatArgs;
 use crate::exit::{Done, Exit, Failure};
+use crate::missing_files::Origin;
 use crate::output::{Format, Out, human};
 use crate::server::{Server, typed};
 use crate::spec_file;
-use crate::unsent::Origin;
 
 /// Submit a job file, script or command.
 #[derive(Args, Debug)]
@@ -103,7 +103,7 @@ pub async fn send(
     queue: bool,
 ) -> Result<Value, Failure> {
     if !server.is_embedded
-        && let Some(doubt) = crate::habits::permissions::of_umask(&submission.spec)
+        && let Some(doubt) = crate::lints::permissions::of_umask(&submission.spec)
     {
         use std::io::Write;
         let _nobody_reads_it = writeln!(crate::stdio::stderr(), "{doubt}");

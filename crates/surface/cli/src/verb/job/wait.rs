@@ -12,11 +12,11 @@ use serde_json::Value;
 use super::one;
 use crate::environment::note_missing;
 use crate::exit::{Done, Exit, Failure};
+use crate::missing_files::Origin;
 use crate::output::live::{Live, Progress};
-use crate::output::{Out, human, written};
+use crate::output::{Out, exact_numbers, human};
 use crate::server::{Server, typed};
 use crate::signals::is_hangup_ignored;
-use crate::unsent::Origin;
 
 /// Shortest time between two looks.
 pub const LOOK_MIN: Duration = Duration::from_millis(200);
@@ -343,9 +343,9 @@ pub fn exact(v: &Value) -> String {
 /// A value as people read it: numbers short, text without quotes.
 pub fn scalar(v: &Value) -> String {
     match v {
-        Value::String(s) => written::number(s).unwrap_or(s).to_owned(),
+        Value::String(s) => exact_numbers::number(s).unwrap_or(s).to_owned(),
         Value::Number(n) if n.is_f64() => n.as_f64().map_or_else(|| n.to_string(), human::number),
-        other => written::json(other),
+        other => exact_numbers::json(other),
     }
 }
 

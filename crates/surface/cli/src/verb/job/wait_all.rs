@@ -10,11 +10,11 @@ use prism_types::{Millis, Reason};
 use serde_json::Value;
 
 use super::wait::{WaitArgs, ended, wait};
-use super::{here, many, one};
+use super::{cancel, local_runs, one};
 use crate::exit::{Done, Exit, Failure};
+use crate::missing_files::Origin;
 use crate::output::{Format, Out, Table, human};
 use crate::server::{Server, typed};
-use crate::unsent::Origin;
 use crate::verb::run::Visit;
 
 /// As `timeout` of the shell ends.
@@ -83,7 +83,7 @@ async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &Out) ->
     };
     if let (Some(server), Exit::Ok) = (server, exit) {
         for name in &args.jobs {
-            many::note_not_awaited(name, server, out).await;
+            cancel::note_not_awaited(name, server, out).await;
         }
     }
     if waiting.is_list {
@@ -96,7 +96,7 @@ async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &Out) ->
 async fn look(job: &str, server: Option<&Server>) -> Result<Value, Failure> {
     match server {
         Some(server) => server.ask(Ask::new(Op::JobGet).at(job)).await,
-        None => Ok(serde_json::json!(here::job(job)?)),
+        None => Ok(serde_json::json!(local_runs::job(job)?)),
     }
 }
 
@@ -160,13 +160,14 @@ impl Waiting<'_> {
             return Ok(());
         };
         let (mut all, is_here) = match self.server {
-            Some(server) => match many::of_group(group, server, false).await {
-                Err(e) if self.may_be_here(&e) => {
-                    (here::of_group(group, self.out).await.map_err(|_| e)?, true)
-                }
+            Some(server) => match cancel::of_group(group, server, false).await {
+                Err(e) if self.may_be_here(&e) => (
+                    local_runs::of_group(group, self.out).await.map_err(|_| e)?,
+                    true,
+                ),
                 all => (all?, false),
             },
-            None => (here::of_group(group, self.out).await?, true),
+            None => (local_runs::of_group(group, self.out).await?, true),
         };
         let known: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
         all.retain(|job| !known.contains(job.id.to_string().as_str()));
@@ -246,7 +247,7 @@ impl Waiting<'_> {
                 let wait = async |on: &Server| wait(id, &Origin::unknown(), show, on, out).await;
                 let how = match server.filter(|_| !*is_here) {
                     Some(server) => wait(server).await?,
-                    None => here::visit(id, Visit::Look, out, wait).await?,
+                    None => local_runs::visit(id, Visit::Look, out, wait).await?,
                 };
                 if how == Exit::Interrupted {
                     return Ok(how);

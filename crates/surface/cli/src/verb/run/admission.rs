@@ -6,10 +6,10 @@ use std::time::Duration;
 use prism_spec::JobSpec;
 use prism_types::Resources;
 
+use super::capacity;
+use super::directory::Home;
 use super::embedded::Node;
-use super::home::Home;
-use super::share;
-use super::single::Turn;
+use super::single_instance::Turn;
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::Server;
@@ -102,7 +102,7 @@ impl<'a> Admission<'a> {
     /// Gives its node the memory that other runs give back, and others what its last tasks cannot use. Never ends.
     pub async fn adjust(&mut self, node: &Node) {
         let all = self.spec.task_count();
-        let mut wanted = share::wanted(self.spec, all, &self.machine);
+        let mut wanted = capacity::wanted(self.spec, all, &self.machine);
         while let Some(has) = self.share {
             tokio::time::sleep(GROW).await;
             // A sweep may get more beams at any time.
@@ -110,8 +110,10 @@ impl<'a> Admission<'a> {
                 .tasks_left()
                 .filter(|_| self.spec.sweep().is_none())
                 .unwrap_or(all);
-            let before =
-                std::mem::replace(&mut wanted, share::wanted(self.spec, left, &self.machine));
+            let before = std::mem::replace(
+                &mut wanted,
+                capacity::wanted(self.spec, left, &self.machine),
+            );
             if wanted == before && has.memory >= self.machine.memory {
                 continue;
             }

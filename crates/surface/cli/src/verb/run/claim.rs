@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_types::JobState;
 
-use super::home::{Home, Lock};
+use super::directory::{Home, Lock};
 use crate::exit::Failure;
 use crate::output::Out;
 
@@ -80,9 +80,9 @@ impl Home {
         }
         // What an earlier run here took is not this one's.
         for name in [
-            super::share::TAKEN,
-            super::share::NEEDS,
-            super::single::TICKET,
+            super::capacity::TAKEN,
+            super::capacity::NEEDS,
+            super::single_instance::TICKET,
         ] {
             let _ = std::fs::remove_file(self.dir.join(name));
         }

@@ -8,13 +8,13 @@ use prism_client::Ask;
 use prism_spec::Submission;
 use prism_types::{FailureCause, JobState, Reason};
 
-use super::earlier::TRIED;
-use super::{by_hand, limits, overtaken};
+use super::reuse::TRIED;
+use super::{limits, passthrough, superseded};
 use crate::exit::{Exit, Failure};
 use crate::listing::pages;
+use crate::missing_files::Origin;
 use crate::output::{Out, human};
 use crate::server::{Server, typed, typed_all};
-use crate::unsent::Origin;
 use crate::verb::job::{self, Follow, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Runs of one file that are looked at.
@@ -44,7 +44,7 @@ pub struct Drive<'a> {
     /// Whether a run's result was not shown yet to whoever began it here.
     pub unseen: &'a dyn Fn(&str) -> bool,
     /// The jobs that it is to run after.
-    pub upstream: super::after::Upstream,
+    pub upstream: super::dependencies::Upstream,
     /// The digest that the name of its image means now; [`Drive::start`] asks for it.
     pub image: std::cell::OnceCell<String>,
 }
@@ -170,14 +170,14 @@ impl Drive<'_> {
         let spec = &self.submission.spec;
         let others = match (run.status, alone) {
             (JobState::Completed, _) => return Ok(false),
-            (_, true) => overtaken::runs_here(spec),
+            (_, true) => superseded::runs_here(spec),
             (status, false) if status.is_final() => {
-                [self.runs_of_name(TRIED).await?, overtaken::runs_here(spec)].concat()
+                [self.runs_of_name(TRIED).await?, superseded::runs_here(spec)].concat()
             }
             // It is at work, and only watched again.
             (_, false) => return Ok(false),
         };
-        let later = overtaken::by(run, spec, &others);
+        let later = superseded::by(run, spec, &others);
         if let Some(later) = later {
             self.out.note(&format!(
                 "starting a new run: {} has run since job {}, as job {}",
@@ -356,7 +356,7 @@ impl Drive<'_> {
         {
             labels.insert(job::IMAGE_LABEL.to_owned(), digest.clone());
         }
-        labels.extend(overtaken::label(&self.submission.spec, labels.len()));
+        labels.extend(superseded::label(&self.submission.spec, labels.len()));
         submission
     }
 
@@ -374,13 +374,13 @@ impl Drive<'_> {
             return Ok(unseen);
         }
         // It has nothing to keep, and what it printed then must not be printed again.
-        if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
+        if passthrough::is_so(&self.submission.spec.work, self.origin, self.out) {
             if last.status == JobState::Failed && (self.unseen)(&id) {
                 self.out.note(&format!("starting a new run: job {id} failed in the background; see why: prismctl explain {id}"));
             }
             return Ok(false);
         }
-        if !super::after::has_same_best(self.server, &self.submission.spec, &id).await? {
+        if !super::dependencies::has_same_best(self.server, &self.submission.spec, &id).await? {
             self.out.note("starting a new run: the best result of a dependency has changed since the last run");
             return Ok(false);
         }
@@ -452,7 +452,7 @@ impl Drive<'_> {
     pub async fn until_over(
         &self,
         id: &str,
-        rest: &mut by_hand::Unprinted,
+        rest: &mut passthrough::Unprinted,
     ) -> Result<bool, Failure> {
         let image = match &self.submission.spec.image {
             prism_spec::ImageRef::Named(name) => Some(name.as_str()),
@@ -461,9 +461,9 @@ impl Drive<'_> {
         crate::verb::image::with_progress(self.server, image, self.watch(id, rest)).await
     }
 
-    async fn watch(&self, id: &str, rest: &mut by_hand::Unprinted) -> Result<bool, Failure> {
-        if by_hand::is_so(&self.submission.spec.work, self.origin, self.out) {
-            let over = by_hand::until_over(self, id, rest).await;
+    async fn watch(&self, id: &str, rest: &mut passthrough::Unprinted) -> Result<bool, Failure> {
+        if passthrough::is_so(&self.submission.spec.work, self.origin, self.out) {
+            let over = passthrough::until_over(self, id, rest).await;
             if over.as_ref().is_err_and(Failure::is_quiet) {
                 // Its reader is gone, which ends it as it would by hand.
                 self.cancel(id).await?;

@@ -7,8 +7,8 @@ use prism_daemon::{EmbedConfig, Embedded, PlainInstead};
 use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
 
-use super::home::Home;
-use super::offer::Offer;
+use super::directory::Home;
+use super::endpoint::Offer;
 use crate::exit::Failure;
 use crate::output::{Out, human};
 use crate::server::Server;
@@ -83,11 +83,11 @@ pub async fn start(
         ));
     }
     if without.is_some() || job.isolation == IsolationSpec::None {
-        if let Err(why) = super::plain::can_see_volumes(job) {
+        if let Err(why) = super::unsandboxed::can_see_volumes(job) {
             embedded.shutdown().await;
             return Err(Failure::file(why));
         }
-        super::plain::note_differences(submission, out);
+        super::unsandboxed::note_differences(submission, out);
     }
     Ok(Node {
         embedded,

@@ -8,7 +8,7 @@ use prism_spec::{GroupHistory, GroupMember, JobSpec};
 use prism_types::JobId;
 use serde_json::Value;
 
-use super::home::Home;
+use super::directory::Home;
 use crate::exit::Failure;
 use crate::server::{now, typed};
 

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use prism_types::Name;
 
-use super::home::Home;
+use super::directory::Home;
 
 /// The one that this command works in. Without it a name means a run of any, as on a server.
 static NAMESPACE: OnceLock<Name> = OnceLock::new();

@@ -1,28 +1,28 @@
 //! `run`: run a job or sweep and print its result, on the configured server or on an embedded node.
 
 mod admission;
-mod after;
-mod beside_server;
-mod by_hand;
+mod capacity;
 mod claim;
+mod dependencies;
+mod directory;
 mod drive;
-mod earlier;
 pub mod embedded;
-mod grace;
+mod endpoint;
+mod failed_dependency;
 mod group;
-mod home;
+mod inspect;
+mod interrupt;
 mod limits;
-mod look;
 mod lookup;
-mod offer;
-mod overtaken;
-mod plain;
-mod reach;
-mod refused;
+mod passthrough;
+mod reachability;
 mod result;
-mod room;
-mod share;
-mod single;
+mod retention;
+mod reuse;
+mod server_overlap;
+mod single_instance;
+mod superseded;
+mod unsandboxed;
 
 use std::cell::Cell;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -41,18 +41,18 @@ use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
 use admission::Admission;
-pub use after::settle_after;
-pub use beside_server::{note_beside_server, note_later_run, offer_id, refuse_open_in_both};
-use by_hand::Unprinted;
 use claim::Claim;
+pub use dependencies::settle_after;
+use directory::Home;
 use drive::Drive;
-pub use grace::take_work;
-use home::Home;
-pub use look::{Visit, all, has_any, has_run, of_last, view_of};
+pub use failed_dependency::refused_view;
+pub use inspect::{Visit, all, has_any, has_run, of_last, view_of};
+pub use interrupt::take_work;
 pub use lookup::work_in;
-pub use refused::refused_view;
+use passthrough::Unprinted;
 pub use result::add_last_lines;
-pub use room::{forget, remove, shares_directory};
+pub use retention::{forget, remove, shares_directory};
+pub use server_overlap::{note_beside_server, note_later_run, offer_id, refuse_open_in_both};
 
 /// Run a job, sweep, script or command and print its result; needs no server.
 #[derive(Args, Debug)]
@@ -116,7 +116,7 @@ async fn try_server(
 ) -> Result<ControlFlow<Exit, (Submission, String)>, Failure> {
     let runs_here = || {
         args.local
-            || crate::starting::target(globals)
+            || crate::server_startup::target(globals)
                 .is_ok_and(|target| target.as_ref().is_none_or(is_gone))
     };
     let Some(mut submission) = args.what.submission(&runs_here, out)? else {
@@ -127,7 +127,7 @@ async fn try_server(
     }
     let target = match args.local {
         true => None,
-        false => crate::starting::target(globals)?,
+        false => crate::server_startup::target(globals)?,
     };
     let namespace = target
         .as_ref()
@@ -139,12 +139,12 @@ async fn try_server(
     let home = Home::of(&digest)?;
     let place = match target {
         Some(target) if !goes_on_here(&digest, &target, globals, out).await? => {
-            reach::reachable(target, globals, out).await?
+            reachability::reachable(target, globals, out).await?
         }
         _ => None,
     };
     if let Some(server) = place
-        && reach::suits(&server, &submission.spec, out).await
+        && reachability::suits(&server, &submission.spec, out).await
     {
         return on_server(&server, (&submission, &home), &digest, args, out)
             .await
@@ -159,7 +159,7 @@ async fn without_server(
     out: &Out,
 ) -> Done {
     let is_settled = submission.spec.after.is_empty();
-    let upstream = after::settle_run(&mut submission, args.new)?;
+    let upstream = dependencies::settle_run(&mut submission, args.new)?;
     let digest = if is_settled {
         digest
     } else {
@@ -176,7 +176,7 @@ async fn without_server(
         out,
     );
     // Two filters may well have the same input, or none, and each is to print.
-    let is_filter = by_hand::is_so(&submission.spec.work, &args.what.origin(), out)
+    let is_filter = passthrough::is_so(&submission.spec.work, &args.what.origin(), out)
         && (submission.has_stdin() || crate::input::is_empty_file());
     let Some(claim) = interruptible(take(&home, args.new, is_filter, out)).await? else {
         return Ok(Exit::Interrupted);
@@ -201,7 +201,7 @@ async fn goes_on_here(
     ) else {
         return Ok(true);
     };
-    if beside_server::has_done_since(&home, digest, &server).await {
+    if server_overlap::has_done_since(&home, digest, &server).await {
         return Ok(false);
     }
     out.note("resuming locally, where this run started; use --context to run it on a server");
@@ -260,7 +260,7 @@ async fn on_server(
         image: Default::default(),
         queue: args.what.attached.queue,
         unseen: &|id| home.is_watched(id),
-        upstream: after::upstream(server, &submission.spec).await?,
+        upstream: dependencies::upstream(server, &submission.spec).await?,
     };
     let id = drive.start(args.new, false).await?;
     home.watch(&id);
@@ -274,7 +274,7 @@ async fn on_server(
     }
     match over.map_err(job::end_unknown)? {
         Some(had_all) => {
-            overtaken::keep_of_server(server, &submission.spec, &id).await;
+            superseded::keep_of_server(server, &submission.spec, &id).await;
             let shown = result::show(server, (submission, &origin), &id, out).await;
             home.unwatch(&id);
             shown.map(|exit| unless_lost(exit, had_all))
@@ -358,7 +358,7 @@ async fn start_node<'a>(
 async fn here(
     claim: Claim,
     submission: &Submission,
-    (digest, upstream): (&str, after::Upstream),
+    (digest, upstream): (&str, dependencies::Upstream),
     args: &RunArgs,
     out: &Out,
 ) -> Done {
@@ -396,25 +396,25 @@ async fn here(
         home.note_job(&submission.spec.name, &id);
         drive.cancel_others(Some(&id)).await?;
         if let Some((before, _)) = last.as_ref().filter(|(before, _)| *before != id) {
-            look::keep_earlier(home, &server, before).await;
+            inspect::keep_earlier(home, &server, before).await;
         }
-        grace::take_work(&server).await?;
-        look::keep(home, &server).await;
+        interrupt::take_work(&server).await?;
+        inspect::keep(home, &server).await;
         admission.wait(&node, &server, &id, out).await?;
         let had_all = tokio::select! {
             over = drive.until_over(&id, &mut rest) => over,
             () = admission.adjust(&node) => Ok(true),
             () = home.tell_when_full(out) => Ok(true),
-            () = look::keep_current(home, &server) => Ok(true),
+            () = inspect::keep_current(home, &server) => Ok(true),
         };
-        look::keep(home, &server).await;
+        inspect::keep(home, &server).await;
         let had_all = had_all?;
         let shown = result::show(&server, (submission, &origin), &id, out).await;
         shown.map(|exit| unless_lost(exit, had_all))
     })
     .await;
     if matches!(worked, Ok(None)) {
-        interruptible(grace::end_and_print(&server, &rest, out)).await?;
+        interruptible(interrupt::end_and_print(&server, &rest, out)).await?;
     }
     // Asked once more, it does not wait for the node to end in order: the data is safe without.
     let ended = interruptible(async {
@@ -422,7 +422,7 @@ async fn here(
             offer.close().await;
         } else {
             drop(offer);
-            look::keep(home, &server).await;
+            inspect::keep(home, &server).await;
         }
         node.stop().await;
         Ok(())

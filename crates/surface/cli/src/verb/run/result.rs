@@ -6,13 +6,13 @@ use prism_spec::{IsolationSpec, Submission};
 use prism_types::{MessageMarker, TaskState};
 use serde_json::Value;
 
-use super::by_hand;
+use super::passthrough;
 use crate::dirs;
 use crate::environment::note_missing;
 use crate::exit::{Done, Failure};
+use crate::missing_files::Origin;
 use crate::output::{Format, Out, doc, human};
 use crate::server::{Server, typed};
-use crate::unsent::Origin;
 use crate::verb::{job, sweep};
 
 /// Tasks that are shown as rows; of more, only those that failed.
@@ -55,8 +55,8 @@ async fn print(
     let view: JobView = typed(&answer)?;
     match out.format {
         // What it printed is there already.
-        Format::Table if by_hand::is_so(&submission.spec.work, origin, out) => {
-            let lost = by_hand::tell(server, id, out).await?;
+        Format::Table if passthrough::is_so(&submission.spec.work, origin, out) => {
+            let lost = passthrough::tell(server, id, out).await?;
             note_lost(lost, submission, out);
         }
         Format::Ndjson => each_result(server, id, out).await?,

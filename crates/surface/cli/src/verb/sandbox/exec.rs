@@ -8,7 +8,7 @@ use prism_api::{ExecBody, ExitView, Stream};
 use prism_client::{ExecOutput, ExecStream};
 use prism_types::{Fault, MessageMarker};
 
-use super::beside::Beside;
+use super::exec_input::Beside;
 use super::full_disk;
 use super::screen::{PAUSE, Screen};
 use super::terminal::{Raw, size};

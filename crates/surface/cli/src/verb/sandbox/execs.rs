@@ -5,8 +5,8 @@ use prism_api::{ExecView, LIMIT_MAX, Op, Page};
 use prism_client::Ask;
 use prism_types::Reason;
 
-use super::beside::Beside;
 use super::exec::{follow, needs_terminal};
+use super::exec_input::Beside;
 use crate::exit::{Done, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{Column, Out, Table, human};

@@ -1,14 +1,14 @@
 //! `sandbox`: subcommand definitions and sandbox tables.
 
-mod beside;
 mod cp;
 mod create;
 mod env;
 mod exec;
+mod exec_input;
 mod execs;
 mod forward;
 mod full_disk;
-pub mod on_nodes;
+pub mod node_storage;
 mod screen;
 mod snapshot;
 mod terminal;
@@ -23,11 +23,11 @@ use prism_types::{SandboxState, TimeMs};
 use serde_json::Value;
 
 use super::job::copy;
+use crate::bulk;
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
-use crate::several;
 
 /// Create sandboxes, run commands in them and copy files.
 #[derive(Subcommand, Debug)]
@@ -225,7 +225,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
                 out.note(&format!("removed sandbox {sandbox}"));
                 Ok(())
             };
-            several::each(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove).await?;
+            bulk::each(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove).await?;
         }
     }
     Ok(Exit::Ok)
@@ -308,7 +308,7 @@ async fn stop(sandboxes: &[String], server: &Server, out: &Out) -> Result<(), Fa
         ));
         Ok(())
     };
-    several::each(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
+    bulk::each(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
 }
 
 fn kept(sandbox: &SandboxView) -> String {

@@ -6,11 +6,11 @@ use prism_client::Ask;
 use prism_types::{Fault, Name};
 
 use super::create;
+use crate::bulk;
 use crate::exit::{Exit, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed, typed_all};
-use crate::several;
 
 /// Save a sandbox's file system as a snapshot for new sandboxes.
 #[derive(Args, Debug)]
@@ -42,7 +42,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
     }
     if args.ls {
         if args.sandbox.is_none() {
-            super::on_nodes::note_absent("are not listed", server, out).await;
+            super::node_storage::note_absent("are not listed", server, out).await;
         }
         let ask = args
             .sandbox
@@ -67,7 +67,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
             out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
         };
-        return several::each(
+        return bulk::each(
             &args.rm,
             ("removed", "prismctl sandbox snapshot --ls"),
             out,
@@ -84,7 +84,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
     out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
     if saved.name.is_some() {
         let what = "may have the same name, in which case you must use IDs";
-        super::on_nodes::note_absent(what, server, out).await;
+        super::node_storage::note_absent(what, server, out).await;
     }
     out.note(&format!(
         "create a sandbox from it with `prismctl sandbox create --snapshot {}`",

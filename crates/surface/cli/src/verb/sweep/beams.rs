@@ -11,7 +11,7 @@ use prism_types::{Millis, Reason, nearest};
 use serde_json::{Map, Value};
 
 use crate::exit::Failure;
-use crate::output::{Column, Out, Table, human, written};
+use crate::output::{Column, Out, Table, exact_numbers, human};
 use crate::verb::job;
 
 /// Fields of results that a table has unless it is told which.
@@ -386,7 +386,11 @@ fn order(a: Option<Value>, b: Option<Value>, falling: bool) -> Ordering {
 pub(super) fn number(value: &Value) -> Option<f64> {
     let number = match value {
         Value::Array(one) if one.len() == 1 => number(&one[0]),
-        Value::String(text) => written::number(text).unwrap_or(text).trim().parse().ok(),
+        Value::String(text) => exact_numbers::number(text)
+            .unwrap_or(text)
+            .trim()
+            .parse()
+            .ok(),
         other => other.as_f64(),
     };
     number.filter(|n| n.is_finite()).map(|n| n + 0.0)
@@ -394,7 +398,7 @@ pub(super) fn number(value: &Value) -> Option<f64> {
 
 /// A long fraction rounded to four significant digits; `None` for any other value.
 pub(super) fn rounded(value: &Value) -> Option<String> {
-    let is_number = value.is_number() || value.as_str().and_then(written::number).is_some();
+    let is_number = value.is_number() || value.as_str().and_then(exact_numbers::number).is_some();
     let text = job::exact(value);
     number(value)
         .filter(|_| is_number && text.contains('.') && text.len() > EXACT_MAX)

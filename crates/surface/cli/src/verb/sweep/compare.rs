@@ -25,7 +25,7 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Do
         sweeps.push(typed::<SweepView>(&find(name, server, out).await?)?);
     }
     for sweep in &sweeps {
-        for doubt in super::doubts::all(sweep) {
+        for doubt in super::warnings::all(sweep) {
             out.note(&format!("{}: {doubt}", sweep.name));
         }
     }

@@ -2,23 +2,23 @@
 
 mod beams;
 mod compare;
-mod doubts;
 pub mod report;
 mod seeds;
 mod show;
+mod warnings;
 
 use std::path::{Path, PathBuf};
 
 use beams::ShownArgs;
 use clap::{Args, Subcommand};
 pub use compare::compare;
-pub use doubts::all as doubts;
 use prism_api::{Op, SweepView};
 use prism_client::Ask;
 use prism_spec::Submission;
 use prism_types::FailureCause;
 use serde_json::Value;
 pub use show::{ended, listing, one};
+pub use warnings::all as doubts;
 
 use super::job::{self, WhichArgs};
 use crate::exit::{Done, Exit, Failure};
@@ -238,7 +238,7 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
 
 async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
     let submission = read(&args.file, server)?;
-    crate::habits::doubts(&submission)
+    crate::lints::doubts(&submission)
         .iter()
         .for_each(|doubt| out.note(doubt));
     let answer = job::send(server, &submission, None, args.queue).await?;

@@ -4,7 +4,7 @@ use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use serde_json::Value;
 
 use super::beams::{Beams, ShownArgs};
-use super::doubts;
+use super::warnings;
 use crate::exit::{Exit, Failure};
 use crate::output::{Column, Format, Out, Table, human};
 use crate::server::{now, typed, typed_all};
@@ -20,7 +20,7 @@ pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
 
 pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
     let mut sweep: SweepView = typed(answer)?;
-    for doubt in doubts::all(&sweep) {
+    for doubt in warnings::all(&sweep) {
         out.note(&doubt);
     }
     if !matches!(out.format, Format::Table | Format::Csv) {
@@ -166,7 +166,8 @@ pub fn ended(sweep: &SweepView) -> Exit {
         // It was asked which is best.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
         Exit::Ok
-            if doubts::unsure(sweep).is_some() || doubts::none_came_through(sweep).is_some() =>
+            if warnings::unsure(sweep).is_some()
+                || warnings::none_came_through(sweep).is_some() =>
         {
             Exit::Partial
         }

@@ -8,8 +8,8 @@ use prism_api::Stream;
 use prism_client::LogsQuery;
 use prism_types::{MessageMarker, Reason};
 
-use super::absent::Absent;
 use super::in_order::{Held, Turn};
+use super::unavailable::Absent;
 use super::{Copied, LogsArgs, MixedAttempts, follow_output, one};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::{Out, human, spool};

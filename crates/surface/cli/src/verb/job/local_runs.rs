@@ -3,7 +3,7 @@
 use prism_api::JobView;
 use serde_json::{Value, json};
 
-use super::{JobCommand, WhichArgs, listing, many, wait_all};
+use super::{JobCommand, WhichArgs, cancel, listing, wait_all};
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, rendered, repeat};
 use crate::output::{Out, Table};
@@ -58,7 +58,7 @@ async fn show(
         return None;
     }
     out.note("no server is configured or reachable; showing local runs");
-    if let Some(other) = crate::own_node::unknown_server() {
+    if let Some(other) = crate::server_hints::unknown_server() {
         out.note(&other);
     }
     let shown = repeat(out, list.watch, async || {
@@ -86,14 +86,14 @@ pub async fn several(command: &JobCommand, out: &Out) -> Option<Done> {
             Some(super::one(&run::refused_view(args.jobs.first()?)?, out).map(|()| Exit::Failure))
         }
         JobCommand::Cancel(args) if args.names_several() && run::has_any() => {
-            Some(many::cancel_here(args, out).await)
+            Some(cancel::cancel_here(args, out).await)
         }
         _ => None,
     }
 }
 
 fn not_here(which: &str) -> Failure {
-    many::not_found(&format!("{which} among the local runs"))
+    cancel::not_found(&format!("{which} among the local runs"))
 }
 
 /// The last job of this name or id.

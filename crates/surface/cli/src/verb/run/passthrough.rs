@@ -11,10 +11,10 @@ use super::drive::Drive;
 use super::result;
 
 use crate::exit::{Exit, Failure};
+use crate::missing_files::Origin;
 use crate::output::screen::Screen;
 use crate::output::{Format, Out, spool};
 use crate::server::Server;
-use crate::unsent::Origin;
 use crate::verb::job;
 
 /// Whether that is what was asked for.

@@ -5,7 +5,7 @@ use std::path::Path;
 use prism_api::JobView;
 use prism_spec::{IsolationSpec, JobSpec, limits};
 
-use super::home::Home;
+use super::directory::Home;
 use crate::server::{Server, typed};
 use crate::verb::job::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 
@@ -102,7 +102,7 @@ pub(super) fn runs_here(file: &JobSpec) -> Vec<JobView> {
     let views = homes
         .iter()
         .flat_map(|home| last(home).into_iter().chain(home.earlier_views()));
-    let of_server = file_of_server(file).and_then(|path| super::home::read_view(&path));
+    let of_server = file_of_server(file).and_then(|path| super::directory::read_view(&path));
     views
         .chain(of_server)
         .filter_map(|view| typed(&view).ok())

@@ -5,7 +5,7 @@ use prism_api::{JobKind, JobView, TaskCounts};
 use prism_spec::{JobSpec, Work};
 use prism_types::{JobId, JobState, Reason};
 
-use super::home::Home;
+use super::directory::Home;
 use crate::exit::Failure;
 use crate::server::{now, typed};
 

@@ -3,7 +3,7 @@
 use prism_spec::{JobSpec, Keep, SpecChange, Submission};
 use prism_types::JobState;
 
-use super::home::Home;
+use super::directory::Home;
 use crate::exit::Failure;
 use crate::output::Out;
 

@@ -3,7 +3,7 @@
 use prism_api::Op;
 use prism_client::Ask;
 
-use super::home::Home;
+use super::directory::Home;
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::Server;

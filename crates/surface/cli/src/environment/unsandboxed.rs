@@ -3,7 +3,7 @@
 use prism_api::TaskView;
 use rustix::process::Signal;
 
-use super::words::{NO_SOCKET, says};
+use super::error_patterns::{NO_SOCKET, says};
 use crate::dirs;
 use crate::output::Out;
 

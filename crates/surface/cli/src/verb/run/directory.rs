@@ -250,7 +250,7 @@ impl Home {
             .holder()
             .map_or(String::new(), |p| format!(" (pid {p})"));
         let (place, there) = match self.offered_elsewhere() {
-            Some(host) => (format!(" {}", super::offer::elsewhere(&host)), " there"),
+            Some(host) => (format!(" {}", super::endpoint::elsewhere(&host)), " there"),
             None => (pid, ""),
         };
         let text = format!("this file is already running{place}; nothing was started");

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prism_spec::{IsolationSpec, JobSpec, TASK_DIR, VolumeSpec, Work};
 
-use crate::links::entries;
+use crate::symlinks::entries;
 
 /// Folders that a sandbox has of its own, so that a volume is not shown there unasked.
 const OWN: &[&str] = &[

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use prism_types::Reason;
 
-use super::home::{Home, open_lock};
+use super::directory::{Home, open_lock};
 use crate::exit::Failure;
 use crate::output::{Out, human};
 

@@ -8,12 +8,12 @@ use prism_client::Ask;
 use prism_types::{JobId, JobState, Reason};
 use serde_json::{Value, json};
 
-use super::{OnlyTasks, here, listing, one, some};
+use super::{OnlyTasks, listing, local_runs, one, some};
+use crate::bulk;
 use crate::exit::{Done, Exit, Failure};
 use crate::listing::{pages, rendered};
 use crate::output::{Out, human};
 use crate::server::{Server, typed, typed_all};
-use crate::several;
 use crate::verb::run::Visit;
 
 /// More than any server keeps.
@@ -53,7 +53,7 @@ pub async fn cancel(args: &CancelArgs, server: &Server, out: &Out) -> Result<(),
     let mut jobs = oldest_first(&args.jobs, server).await;
     jobs.reverse();
     let all = async {
-        let done = several::each(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
+        let done = bulk::each(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
         if let Some(group) = &args.group {
             let jobs = of_group(group, server, true).await?;
             end(&jobs, &format!("the group {group}"), server, out).await?;
@@ -113,14 +113,14 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
     let (mut named, mut found) = (args.jobs.clone(), Vec::new());
     if args.all {
         for job in std::mem::take(&mut named) {
-            found.extend(here::find("name", &here::job(&job)?.name, out).await?);
+            found.extend(local_runs::find("name", &local_runs::job(&job)?.name, out).await?);
         }
     }
     if let Some(group) = &args.group {
-        found.extend(here::of_group(group, out).await?);
+        found.extend(local_runs::of_group(group, out).await?);
     }
     found.retain(|job| !job.status.is_final());
-    named.sort_by_cached_key(|job| std::cmp::Reverse(here::job(job).ok().map(|job| job.id)));
+    named.sort_by_cached_key(|job| std::cmp::Reverse(local_runs::job(job).ok().map(|job| job.id)));
     named.extend(found.iter().map(|job| job.id.to_string()));
     if named.is_empty() {
         out.note("all matching jobs have already finished");
@@ -128,9 +128,11 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
     let cancel = async |job: &str| {
         let work = async |on: &Server| cancel_one(job, args, on, out).await.map(|()| Exit::Ok);
         let name = job.rsplit_once('.').map_or(job, |(name, _task)| name);
-        here::visit(name, Visit::End, out, work).await.map(drop)
+        local_runs::visit(name, Visit::End, out, work)
+            .await
+            .map(drop)
     };
-    several::each(&named, ("cancelled", "prismctl job ls"), out, cancel).await?;
+    bulk::each(&named, ("cancelled", "prismctl job ls"), out, cancel).await?;
     Ok(Exit::Ok)
 }
 

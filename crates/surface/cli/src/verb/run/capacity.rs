@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use prism_spec::JobSpec;
 use prism_types::{Bytes, Resources};
 
-use super::home::Home;
+use super::directory::Home;
 use crate::output::human;
 
 /// Has what a run may use, and where.

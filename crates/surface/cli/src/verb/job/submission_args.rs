@@ -11,10 +11,10 @@ use serde_json::{Map, Value, json};
 
 use crate::exit::Failure;
 use crate::input;
+use crate::missing_files::Origin;
 use crate::output::Out;
 use crate::script_file::{Script, beneath_here, note_unsent};
 use crate::spec_file;
-use crate::unsent::Origin;
 use crate::verb::sandbox::variable;
 use crate::verb::token::duration_text;
 
@@ -119,11 +119,11 @@ impl WhatArgs {
         crate::project::search_paths::adapt(&mut submission, |name| {
             self.env.iter().any(|(given, _)| given == name)
         });
-        if let Some(why) = crate::habits::system::refusal(&submission.spec) {
+        if let Some(why) = crate::lints::system::refusal(&submission.spec) {
             return Err(Failure::usage(why));
         }
         self.note_doubts(&submission.spec, out);
-        crate::habits::doubts(&submission)
+        crate::lints::doubts(&submission)
             .iter()
             .for_each(|doubt| out.note(doubt));
         Ok(Some(submission))

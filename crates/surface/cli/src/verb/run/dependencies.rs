@@ -9,11 +9,11 @@ use prism_spec::{ANYHOW, BeamRow, JobSpec, Submission};
 use prism_types::{JobId, JobState, Reason, TimeMs};
 use serde_json::Value;
 
+use super::directory::Home;
 use super::group::Group;
-use super::home::Home;
-use super::{limits, refused};
+use super::{failed_dependency, limits};
 use crate::exit::Failure;
-use crate::output::written;
+use crate::output::exact_numbers;
 use crate::server::Server;
 use crate::verb::job::{RUN_LABEL, WORK_LABEL};
 
@@ -46,7 +46,7 @@ impl Upstream {
 
 /// [`settle_after`] for `prismctl run`, which keeps a refusal.
 pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, Failure> {
-    refused::forget(&file.spec)?;
+    failed_dependency::forget(&file.spec)?;
     let (mut after, name) = (std::mem::take(&mut file.spec.after), file.spec.name.clone());
     let is_own = |text: &String| text.trim_start_matches(ANYHOW) == name.as_str();
     // What follows the last run of its own name does not follow the one that it goes on with.
@@ -63,7 +63,7 @@ pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, F
     if let Err(why) = &settled
         && why.reason() == Some(Reason::DependencyFailed)
     {
-        refused::keep(&file.spec, after, why)?;
+        failed_dependency::keep(&file.spec, after, why)?;
     }
     settled
 }
@@ -244,8 +244,8 @@ fn row(best: &Value) -> Option<BeamRow> {
     Some(BeamRow {
         index: best["index"].as_u64()?.try_into().ok()?,
         runner: best["runner"].as_str()?.to_owned(),
-        point: written::json(&best["point"]),
-        result: Some(written::json(&best["result"]).into()),
+        point: exact_numbers::json(&best["point"]),
+        result: Some(exact_numbers::json(&best["result"]).into()),
         ..BeamRow::default()
     })
 }

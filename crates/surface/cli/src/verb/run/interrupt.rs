@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_api::{DrainBody, NodeView, Op};
 use prism_client::Ask;
 
-use super::by_hand::Unprinted;
+use super::passthrough::Unprinted;
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::{Server, typed};

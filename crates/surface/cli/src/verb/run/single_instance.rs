@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_spec::JobSpec;
 
-use super::home::Home;
+use super::directory::Home;
 use crate::exit::Failure;
 
 /// Has the number of a run in the queue, and whose queue that is.

@@ -6,7 +6,7 @@ use std::path::Path;
 use prism_spec::JobSpec;
 use rustix::process::{getegid, geteuid};
 
-use crate::links::entries;
+use crate::symlinks::entries;
 
 /// Entries of a volume whose modes are asked for: on a file server each is a request.
 pub(super) const LOOKED_AT: usize = 200;

@@ -3,8 +3,8 @@
 
 mod bash;
 mod commands;
-mod own_names;
 pub mod permissions;
+mod placeholder_clash;
 mod sweep;
 pub mod system;
 
@@ -51,14 +51,14 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
     }
     all.extend(crate::volumes::doubts(spec));
     if spec.isolation == IsolationSpec::Sandbox {
-        all.extend(crate::links::doubt(spec));
+        all.extend(crate::symlinks::doubt(spec));
         all.extend(permissions::doubts(spec));
         all.extend(system::doubts(spec));
     }
     all.extend(of_first_line(spec));
     all.extend(of_own_python(submission));
     all.extend(bash::doubt(submission));
-    all.extend(own_names::doubt(spec));
+    all.extend(placeholder_clash::doubt(spec));
     all.extend(commands::doubt(spec));
     all
 }

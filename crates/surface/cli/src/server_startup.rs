@@ -55,7 +55,7 @@ fn is_starting_again(known: &Target) -> bool {
         id => age_of_starting_service(&format!("/run/user/{id}")).is_some_and(is_untold),
     };
     // It listens before it knows what became of its work. A worker tells nothing, nor does another account's server.
-    (own && crate::own_node::server_runs()) || ((own || of_machine) && is_down())
+    (own && crate::server_hints::server_runs()) || ((own || of_machine) && is_down())
 }
 
 /// How long ago a systemd began its `prismd.service`, if that was a moment ago. It keeps a link for each unit that is starting or active.

@@ -7,9 +7,9 @@ use prism_client::Ask;
 use prism_types::{Fault, Reason, Resources};
 use serde_json::Value;
 
+use super::directory::Home;
 use super::embedded;
-use super::home::Home;
-use super::offer::{Reading, elsewhere};
+use super::endpoint::{Reading, elsewhere};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::Out;
 use crate::server::Server;
@@ -62,7 +62,7 @@ pub async fn of_last(
     work: impl AsyncFnOnce(&Server) -> Done,
 ) -> Option<Done> {
     let Some(home) = Home::of_job(job) else {
-        return super::room::was_removed(job).then(|| {
+        return super::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
                 .because(Reason::NotFound, "")
@@ -248,7 +248,7 @@ async fn change(
     let done = afterwards(home, share, out, async |server| {
         let done = work(server).await;
         if matches!(done, Ok(Exit::Interrupted)) {
-            crate::verb::job::interruptible(super::grace::end_tasks(server, out)).await?;
+            crate::verb::job::interruptible(super::interrupt::end_tasks(server, out)).await?;
         }
         keep(home, server).await;
         done

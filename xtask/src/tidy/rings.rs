@@ -51,7 +51,8 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-transport",
         ],
     ),
-    ("prism-cli", &["prism-client"]),
+    ("prism-local", &["prism-client"]),
+    ("prism-cli", &["prism-client", "prism-local"]),
 ];
 
 /// Lower, but still not for them: (who, whom, why).

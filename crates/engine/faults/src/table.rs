@@ -154,7 +154,7 @@ pub const POINTS: &[Point] = &[
     s("sup.scratch.before_make", "a run's disk is created"),
     s("sup.scratch.after_make", "a run's disk is created"),
     s("sup.leave.before_remove", "the socket is removed at the end"),
-    // crates/surface/cli
+    // crates/surface/local
     c("run.home.before_make", "the directory of a run is created"),
     c("run.home.after_lock", "the directory of a run is locked"),
     c("run.home.before_mark", "a run is marked unfinished"),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use prism_local::{LocalError, LocalErrorKind};
 use prism_types::{FailureCause, Fault, Reason};
 
 use crate::output::text;
@@ -240,6 +241,25 @@ pub fn plain(message: &str) -> String {
     }
     shown.push_str(rest);
     shown
+}
+
+impl From<LocalError> for Failure {
+    fn from(e: LocalError) -> Self {
+        let mut failure = match e.kind {
+            LocalErrorKind::Usage => Self::usage(e.message),
+            LocalErrorKind::Invalid => Self::invalid(e.message),
+            LocalErrorKind::File => Self::file(e.message),
+            LocalErrorKind::Defect => Self::defect(e.message),
+            LocalErrorKind::Failed(fault) => Self::failed(fault, e.message),
+        };
+        if let Some(reason) = e.reason {
+            failure = failure.because(reason, "");
+        }
+        if let Some(code) = e.code {
+            failure = failure.code(code);
+        }
+        failure.or_next(e.next)
+    }
 }
 
 impl From<io::Error> for Failure {

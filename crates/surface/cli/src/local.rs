@@ -1,53 +1,15 @@
-//! State shared by local runs: secrets, and one cache of images, uploads and persistent volumes.
+//! Connects `prism-local` to the CLI: cache commands, secrets and messages.
 
-use std::io;
-use std::path::PathBuf;
-
-use prism_api::{Op, SecretView};
+use prism_api::Op;
 use prism_client::Ask;
-use prism_content::{Registries, entries, replace};
-use prism_secrets::SealingKey;
+use prism_local::cache::cache_dir;
+use prism_local::secrets::Secrets;
 use prism_spec::JobSpec;
-use prism_types::TimeMs;
 
 use crate::dirs;
 use crate::exit::{Done, Failure};
 use crate::output::Out;
 use crate::server::Server;
-
-pub fn cache_dir() -> Option<PathBuf> {
-    Some(dirs::state()?.join("cache"))
-}
-
-/// Those of an embedded node, by the variables that `prismd` reads.
-///
-/// # Errors
-/// When a mirror is none.
-pub fn offers() -> Result<prism_daemon::Offers, Failure> {
-    let list = |name| {
-        Vec::from_iter(
-            std::env::var(name)
-                .unwrap_or_default()
-                .split_terminator(',')
-                .map(str::to_owned),
-        )
-    };
-    let (usual, registries) = (
-        prism_daemon::Offers::default(),
-        Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
-            .map_err(Failure::usage)?,
-    );
-    let size = list("PRISM_IMAGE_CACHE")
-        .first()
-        .map(|size| size.parse())
-        .transpose()
-        .map_err(|e| Failure::usage(format!("PRISM_IMAGE_CACHE: {e}")))?;
-    Ok(prism_daemon::Offers {
-        registries,
-        image_cache: size.unwrap_or(usual.image_cache),
-        ..usual
-    })
-}
 
 /// Does something to the cache, through a node that is there for that.
 ///
@@ -66,83 +28,37 @@ pub async fn with_node(out: &Out, work: impl AsyncFnOnce(&Server) -> Done) -> Do
     )
     .await?;
     let done = crate::verb::job::interruptible(work(&node.server(out)?)).await;
-    node.stop().await;
+    node.local.stop().await;
     let _holds_nothing = std::fs::remove_dir_all(data);
     Ok(done?.unwrap_or(crate::exit::Exit::Interrupted))
 }
 
-/// Sealed in the state directory, with a key in that of the settings.
-pub struct Secrets(PathBuf);
+/// Gives an embedded node the secrets that a job names.
+pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
+    for name in spec.attached.secrets.iter().map(|secret| &secret.name) {
+        let value = Secrets::here().ok().and_then(|all| all.get(name));
+        let value = value.ok_or_else(|| {
+            Failure::invalid(format!("secrets: {name} is not set for local runs"))
+                .next(format!("prismctl secret set {name} --local"))
+        })?;
+        server
+            .ask(
+                Ask::new(Op::SecretSet)
+                    .at(name)
+                    .query("namespace", &spec.namespace)
+                    .bytes(value),
+            )
+            .await?;
+    }
+    Ok(())
+}
 
-impl Secrets {
-    pub fn here() -> io::Result<Self> {
-        Ok(Self(
-            dirs::state()
-                .ok_or(io::ErrorKind::NotFound)?
-                .join("secrets"),
-        ))
+impl prism_local::RunObserver for Out {
+    fn note(&self, message: &str) {
+        Out::note(self, message);
     }
 
-    fn key(&self) -> io::Result<SealingKey> {
-        let path = dirs::config()
-            .ok_or(io::ErrorKind::NotFound)?
-            .join("secrets.key");
-        prism_content::private_dir(&self.0)?;
-        let turn = std::fs::File::open(&self.0)?;
-        turn.lock()?;
-        if !path.exists() {
-            replace(&path, &SealingKey::generate().0)?;
-        }
-        std::fs::read(&path)?
-            .try_into()
-            .map(SealingKey)
-            .map_err(|_| io::Error::other(format!("{} is not a valid key", path.display())))
-    }
-
-    pub fn set(&self, name: &str, value: &[u8]) -> io::Result<()> {
-        replace(&self.0.join(name), &self.key()?.seal("", name, value))
-    }
-
-    pub fn remove(&self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.0.join(name))
-    }
-
-    pub fn list(&self) -> Vec<SecretView> {
-        let changed = |path: PathBuf| {
-            path.metadata().map_or(0, |meta| {
-                std::os::unix::fs::MetadataExt::mtime(&meta).unsigned_abs() * 1_000
-            })
-        };
-        std::collections::BTreeMap::from_iter(entries(&self.0))
-            .into_iter()
-            .map(|(name, path)| SecretView {
-                name,
-                namespace: "default".to_owned(),
-                updated: TimeMs(changed(path)),
-            })
-            .collect()
-    }
-
-    /// Gives an embedded node those that a job names.
-    pub async fn give(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
-        for name in spec.attached.secrets.iter().map(|secret| &secret.name) {
-            let value = Self::here().ok().and_then(|all| {
-                let sealed = std::fs::read(all.0.join(name)).ok()?;
-                all.key().ok()?.open("", name, &sealed)
-            });
-            let value = value.ok_or_else(|| {
-                Failure::invalid(format!("secrets: {name} is not set for local runs"))
-                    .next(format!("prismctl secret set {name} --local"))
-            })?;
-            server
-                .ask(
-                    Ask::new(Op::SecretSet)
-                        .at(name)
-                        .query("namespace", &spec.namespace)
-                        .bytes(value),
-                )
-                .await?;
-        }
-        Ok(())
+    fn sweep_not_reused(&self, submission: &prism_spec::Submission, project_changed: bool) {
+        crate::project::version::note_newest(submission, project_changed);
     }
 }

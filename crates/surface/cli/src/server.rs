@@ -1,11 +1,12 @@
 //! The connection to a server: request defaults, and conversion of client errors into CLI errors with advice.
 
 use std::io::Write;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use prism_api::{Op, Route};
 use prism_client::{Ask, Client, ClientError};
-use prism_types::{FailureCause, Fault, Outcome, Reason, TimeMs};
+pub use prism_local::units::now;
+use prism_types::{FailureCause, Fault, Outcome, Reason};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -370,14 +371,6 @@ pub fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
 /// As [`typed`].
 pub fn typed_all<T: DeserializeOwned>(items: &[Value]) -> Result<Vec<T>, Failure> {
     items.iter().map(typed).collect()
-}
-
-/// Our clock, for ages.
-pub fn now() -> TimeMs {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The next step when a server lacks a feature. `doctor` checks what a machine can run, so it

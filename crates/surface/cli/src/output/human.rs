@@ -1,26 +1,7 @@
 //! Human-readable numbers, sizes and times.
 
+pub use prism_local::units::size;
 use prism_types::{Millis, TimeMs};
-
-/// `950 B`, `1.5 KiB`, `23 GiB`.
-pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut unit = 0;
-    let mut scale = 1024u64;
-    while unit + 1 < UNITS.len() && bytes / scale >= 1024 {
-        scale = scale.saturating_mul(1024);
-        unit += 1;
-    }
-    let tenths = u128::from(bytes) * 10 / u128::from(scale);
-    if tenths < 100 {
-        format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
-    } else {
-        format!("{} {}", tenths / 10, UNITS[unit])
-    }
-}
 
 /// How long ago: `3s`, `5m`, `2h`, `4d`; `now` for less than a second or a moment ahead of our clock.
 pub fn age(then: TimeMs, now: TimeMs) -> String {

@@ -58,7 +58,7 @@ fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<Found> {
 fn manifest(root: &Path, found: Found) -> io::Result<Manifest> {
     let (mut done, total) = (0, found.values().map(Metadata::len).sum());
     let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
-    let memory = crate::local::cache_dir()
+    let memory = prism_local::cache::cache_dir()
         .filter(|_| total >= REMEMBERED_FROM)
         .map(|dir| dir.join("digests").join(name));
     let before: BTreeMap<String, String> = memory

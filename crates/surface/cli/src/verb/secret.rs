@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use prism_api::{Op, SecretView};
 use prism_client::Ask;
+use prism_local::secrets::Secrets;
 use prism_spec::{SecretUse, limits};
 use serde_json::{Value, json};
 
 use crate::exit::{Done, Exit, Failure};
-use crate::local::Secrets;
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, typed_all};
 

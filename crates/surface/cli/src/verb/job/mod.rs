@@ -27,6 +27,7 @@ use crate::server::{Server, now, typed, typed_all};
 
 pub(crate) use logs::{MixedAttempts, copy, follow_output};
 pub use missing_results::Gaps;
+pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
 pub use submission_args::WhatArgs;
@@ -37,17 +38,6 @@ pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
 /// Told to who gives work a `--timeout`.
 pub const NO_TIME_LIMIT: &str =
     "--timeout applies to server requests; use --time-limit to limit a task's run time";
-
-/// The name of a command that is given none.
-pub const UNNAMED: &str = "command";
-/// Label by which `run` finds its runs again.
-pub const RUN_LABEL: &str = "prism-run-digest";
-/// The label with the digest that the name of a run's image had.
-pub const IMAGE_LABEL: &str = "prism-run-image";
-/// The same without its limits.
-pub const WORK_LABEL: &str = "prism-run-work";
-/// The folder of the machine beneath which a run may write, or `nowhere`.
-pub const WRITES_LABEL: &str = "prism-run-writes";
 
 /// Submit and manage jobs, and read their results.
 #[derive(Subcommand, Debug)]

@@ -63,7 +63,8 @@ pub async fn remove_here(args: &RemoveArgs, out: &Out) -> Done {
         if run::shares_directory(&id) {
             let alone = async |server: &Server| {
                 server.ask(Ask::new(Op::JobRemove).at(&id)).await?;
-                run::forget(&id).map(|()| Exit::Ok)
+                run::forget(&id)?;
+                Done::Ok(Exit::Ok)
             };
             super::local_runs::visit(&id, run::Visit::Peek, out, alone).await?;
         } else {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use prism_api::TaskView;
-use prism_diagnostics::error_summary::summarize_failure as telling_with;
+use prism_diagnostics::error_summary::summarize_failure;
 use prism_types::{MessageMarker, Millis, Reason, TaskState, exit_text};
 use serde_json::Value;
 
@@ -283,7 +283,7 @@ pub(super) fn said(task: &TaskView) -> String {
 fn why(task: &TaskView) -> String {
     match (&task.reason, &task.message) {
         (Some(reason), Some(message)) => {
-            let told = telling_with(Some(*reason), task.signal, message);
+            let told = summarize_failure(Some(*reason), task.signal, message);
             let code = task.exit_code.filter(|_| *reason == Reason::ExitCode);
             // It says so itself where it has nothing else to say.
             let code = code.filter(|_| !MessageMarker::ExitCode.starts(&told));

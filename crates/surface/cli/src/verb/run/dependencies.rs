@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use prism_api::{JobView, Op};
 use prism_client::Ask;
+use prism_local::directory::Home;
+use prism_local::group::{Group, INTERRUPTED};
+use prism_local::{failed_dependency, limits};
 use prism_spec::{ANYHOW, BeamRow, JobSpec, Submission};
 use prism_types::{JobId, JobState, Reason, TimeMs};
 use serde_json::Value;
 
-use super::directory::Home;
-use super::group::Group;
-use super::{failed_dependency, limits};
 use crate::exit::Failure;
 use crate::output::exact_numbers;
 use crate::server::Server;
@@ -63,7 +63,7 @@ pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, F
     if let Err(why) = &settled
         && why.reason() == Some(Reason::DependencyFailed)
     {
-        failed_dependency::keep(&file.spec, after, why)?;
+        failed_dependency::keep(&file.spec, after, why.message())?;
     }
     settled
 }
@@ -220,24 +220,6 @@ fn refusal(named: &str, view: &Value) -> Failure {
     ))
     .because(Reason::DependencyFailed, "")
     .next(next)
-}
-
-/// The field of such a view that has the words after `prismctl run`.
-const INTERRUPTED: &str = "interrupted";
-
-impl Home {
-    /// A view of a job here. One that was interrupted counts as cancelled: nothing may ever go on with it.
-    pub(super) fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
-        if view["finished"].is_null()
-            && !self.is_running()
-            && !prism_daemon::still_runs(&self.data())
-        {
-            view["status"] = JobState::Cancelled.as_str().into();
-            view["finished"] = view["created"].clone();
-            view[INTERRUPTED] = self.unfinished().into();
-        }
-        view
-    }
 }
 
 fn row(best: &Value) -> Option<BeamRow> {

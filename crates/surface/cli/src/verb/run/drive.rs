@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use prism_api::{JobView, Op};
 use prism_client::Ask;
+use prism_local::reuse::TRIED;
+use prism_local::{limits, superseded};
 use prism_spec::Submission;
 use prism_types::{FailureCause, JobState, Reason};
 
-use super::reuse::TRIED;
-use super::{limits, passthrough, superseded};
+use super::passthrough;
 use crate::exit::{Exit, Failure};
 use crate::listing::pages;
 use crate::missing_files::Origin;
@@ -58,7 +59,7 @@ impl Drive<'_> {
     /// What the server says.
     pub async fn start(&self, new: bool, alone: bool) -> Result<String, Failure> {
         if self.server.is_embedded {
-            crate::local::Secrets::give(self.server, &self.submission.spec).await?;
+            crate::local::send_secrets(self.server, &self.submission.spec).await?;
         }
         let namespace = &self.submission.spec.namespace;
         if alone && namespace.as_str() != "default" {

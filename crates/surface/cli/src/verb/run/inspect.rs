@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use prism_api::Op;
 use prism_client::Ask;
+use prism_local::directory::Home;
+use prism_local::endpoint::{Reading, elsewhere};
 use prism_types::{Fault, Reason, Resources};
 use serde_json::Value;
 
-use super::directory::Home;
 use super::embedded;
-use super::endpoint::{Reading, elsewhere};
 use crate::exit::{Done, Exit, Failure};
 use crate::output::Out;
 use crate::server::Server;
@@ -62,7 +62,7 @@ pub async fn of_last(
     work: impl AsyncFnOnce(&Server) -> Done,
 ) -> Option<Done> {
     let Some(home) = Home::of_job(job) else {
-        return super::retention::was_removed(job).then(|| {
+        return prism_local::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
                 .because(Reason::NotFound, "")
@@ -70,7 +70,7 @@ pub async fn of_last(
         });
     };
     if let Some(why) = home.refusal() {
-        return Some(Err(why));
+        return Some(Err(why.into()));
     }
     // An earlier one is over, whatever became of the last.
     let is_earlier = home.has_run(job);
@@ -123,8 +123,8 @@ pub async fn of_last(
             Ok(None) if began.elapsed() < PATIENCE => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            Ok(None) => return Some(home.lock().map(|_| Exit::Ok)),
-            Err(e) => return Some(Err(e)),
+            Ok(None) => return Some(home.lock().map(|_| Exit::Ok).map_err(Failure::from)),
+            Err(e) => return Some(Err(e.into())),
         }
     }
 }
@@ -169,10 +169,10 @@ async fn through(
     let port = crate::context::on_loopback(api).map_or(0, |at| at.port());
     let node = embedded::start((home.data(), port), Resources::default(), None, out).await;
     let node = node.map_err(|_| interrupted(home, job))?;
-    let offer = node.offer(home);
+    let offer = node.local.offer(home);
     let done = work.await;
     offer.close().await;
-    node.stop().await;
+    node.local.stop().await;
     done
 }
 
@@ -194,7 +194,7 @@ async fn afterwards(
     work: impl AsyncFnOnce(&Server) -> Done,
 ) -> Done {
     let node = embedded::start((home.data(), 0), machine, None, out).await?;
-    let offer = node.offer(home);
+    let offer = node.local.offer(home);
     let done = match node.server(out) {
         Ok(mut server) => {
             server.is_only_read = machine == Resources::default();
@@ -203,7 +203,7 @@ async fn afterwards(
         Err(e) => Err(e),
     };
     offer.close().await;
-    node.stop().await;
+    node.local.stop().await;
     done
 }
 

@@ -1,27 +1,14 @@
 //! `run`: run a job or sweep and print its result, on the configured server or on an embedded node.
 
-mod admission;
-mod capacity;
-mod claim;
 mod dependencies;
-mod directory;
 mod drive;
 pub mod embedded;
-mod endpoint;
-mod failed_dependency;
-mod group;
 mod inspect;
 mod interrupt;
-mod limits;
-mod lookup;
 mod passthrough;
 mod reachability;
 mod result;
-mod retention;
-mod reuse;
 mod server_overlap;
-mod single_instance;
-mod superseded;
 mod unsandboxed;
 
 use std::cell::Cell;
@@ -29,8 +16,13 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use clap::Args;
+use prism_local::admission::Admission;
+use prism_local::claim::Claim;
+use prism_local::digest::digest;
+use prism_local::directory::Home;
+use prism_local::node::can_hold;
+use prism_local::superseded;
 use prism_spec::Submission;
-use sha2::{Digest, Sha256};
 
 use super::job::{self, WhatArgs, interruptible};
 use crate::dirs;
@@ -40,18 +32,15 @@ use crate::output::{Out, human};
 use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
-use admission::Admission;
-use claim::Claim;
 pub use dependencies::settle_after;
-use directory::Home;
 use drive::Drive;
-pub use failed_dependency::refused_view;
 pub use inspect::{Visit, all, has_any, has_run, of_last, view_of};
 pub use interrupt::take_work;
-pub use lookup::work_in;
 use passthrough::Unprinted;
+pub use prism_local::failed_dependency::refused_view;
+pub use prism_local::lookup::work_in;
+pub use prism_local::retention::{forget, remove, shares_directory};
 pub use result::add_last_lines;
-pub use retention::{forget, remove, shares_directory};
 pub use server_overlap::{note_beside_server, note_later_run, offer_id, refuse_open_in_both};
 
 /// Run a job, sweep, script or command and print its result; needs no server.
@@ -223,24 +212,6 @@ pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
     }
 }
 
-/// What a run is recognised by: everything that is submitted, contents of files included.
-fn digest(submission: &Submission) -> String {
-    let mut same = submission.clone();
-    // A file that was only touched is the same.
-    same.spec.file_times = Vec::new();
-    same.spec
-        .project
-        .trees
-        .iter_mut()
-        .for_each(|tree| tree.sha256.clear());
-    hex_digest(&same.to_wire().to_string())
-}
-
-fn hex_digest(text: &str) -> String {
-    let hash = Sha256::digest(text);
-    hash.iter().map(|b| format!("{b:02x}")).collect()
-}
-
 async fn on_server(
     server: &Server,
     (submission, home): (&Submission, &Home),
@@ -274,7 +245,7 @@ async fn on_server(
     }
     match over.map_err(job::end_unknown)? {
         Some(had_all) => {
-            superseded::keep_of_server(server, &submission.spec, &id).await;
+            superseded::keep_of_server(server.client(), &submission.spec, &id).await;
             let shown = result::show(server, (submission, &origin), &id, out).await;
             home.unwatch(&id);
             shown.map(|exit| unless_lost(exit, had_all))
@@ -339,15 +310,23 @@ async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Clai
     Ok(claim)
 }
 
+/// Polls until the job is final, which detects its cancellation while it waits for admission.
+async fn until_final(server: &Server, id: &str) -> Result<(), Failure> {
+    while !server.client().jobs().get(id).await?.status.is_final() {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
 async fn start_node<'a>(
     home: &'a Home,
     submission: &'a Submission,
     out: &Out,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
     let machine = prism_daemon::capacity(&home.dir);
-    embedded::can_hold(&machine, &submission.spec.resources)?;
+    can_hold(&machine, &submission.spec.resources)?;
     if let Some(own) = &submission.spec.aggregate_resources {
-        embedded::can_hold(&machine, own)?;
+        can_hold(&machine, own)?;
     }
     let admission = Admission::ask(home, &submission.spec, machine, out).await?;
     let share = admission.share.unwrap_or_default();
@@ -370,7 +349,7 @@ async fn here(
     };
     let (was_unfinished, last) = (home.is_unfinished(), home.job());
     let unseen = |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
-    let (offer, server) = (node.offer(home), node.server(out)?);
+    let (offer, server) = (node.local.offer(home), node.server(out)?);
     let origin = args.what.origin();
     let mut rest = Unprinted::default();
     let worked = interruptible(async {
@@ -400,10 +379,11 @@ async fn here(
         }
         interrupt::take_work(&server).await?;
         inspect::keep(home, &server).await;
-        admission.wait(&node, &server, &id, out).await?;
+        let is_over = until_final(&server, &id);
+        admission.wait(&node.local, is_over, out).await?;
         let had_all = tokio::select! {
             over = drive.until_over(&id, &mut rest) => over,
-            () = admission.adjust(&node) => Ok(true),
+            () = admission.adjust(&node.local) => Ok(true),
             () = home.tell_when_full(out) => Ok(true),
             () = inspect::keep_current(home, &server) => Ok(true),
         };
@@ -424,7 +404,7 @@ async fn here(
             drop(offer);
             inspect::keep(home, &server).await;
         }
-        node.stop().await;
+        node.local.stop().await;
         Ok(())
     })
     .await?;

@@ -2,8 +2,8 @@
 
 use prism_api::Op;
 use prism_client::Ask;
+use prism_local::directory::Home;
 
-use super::directory::Home;
 use crate::exit::Failure;
 use crate::output::Out;
 use crate::server::Server;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use prism_api::{BeamStatus, BeamView, SweepView};
-use prism_diagnostics::error_summary::summarize_failure as telling_with;
+use prism_diagnostics::error_summary::summarize_failure;
 use prism_spec::csv_cell;
 use prism_types::{Millis, Reason, nearest};
 use serde_json::{Map, Value};
@@ -366,7 +366,7 @@ impl<'a> Beams<'a> {
 
 /// Why a task failed, in a line.
 pub(super) fn why(reason: Reason, message: &str) -> String {
-    format!("{reason}: {}", telling_with(Some(reason), None, message))
+    format!("{reason}: {}", summarize_failure(Some(reason), None, message))
 }
 
 /// Numbers, then texts; what is not there comes last either way.

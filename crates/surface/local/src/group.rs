@@ -5,20 +5,22 @@ use std::path::PathBuf;
 
 use prism_api::JobView;
 use prism_spec::{GroupHistory, GroupMember, JobSpec};
-use prism_types::JobId;
+use prism_types::{JobId, JobState};
 use serde_json::Value;
 
-use super::directory::Home;
-use crate::exit::Failure;
-use crate::server::{now, typed};
+use crate::LocalError;
+use crate::directory::Home;
+use crate::directory::typed;
+use crate::units::now;
 
 /// Of the files that keep it.
-pub(super) const EXTENSION: &str = "after";
+pub(crate) const EXTENSION: &str = "after";
 
 /// A group that a run is to follow.
-pub(super) struct Group {
+#[derive(Debug)]
+pub struct Group {
     /// Those of its jobs that count, each with its directory.
-    pub(super) counted: Vec<(Value, Home)>,
+    pub counted: Vec<(Value, Home)>,
     history: GroupHistory,
     /// Later than all of the group, whatever the clock says.
     this_try: JobId,
@@ -27,7 +29,7 @@ pub(super) struct Group {
 
 impl Group {
     /// `None` if no job of it ran here.
-    pub(super) fn followed_by(spec: &JobSpec, name: &str) -> Option<Self> {
+    pub fn followed_by(spec: &JobSpec, name: &str) -> Option<Self> {
         let mut jobs: Vec<(JobView, Value, Home)> = Vec::new();
         for home in Home::of_namespace() {
             let views = home.earlier_views().into_iter().chain(home.view());
@@ -40,7 +42,7 @@ impl Group {
         let this_try = JobId::new(now().0.max(jobs.last()?.0.id.0.unix_ms()), u128::MAX);
         jobs.retain(|(job, ..)| !spec.is_own_in(name, &job.name));
 
-        let digest = super::hex_digest(&format!("{}/{}/{name}", spec.namespace, spec.name));
+        let digest = crate::digest::hex_digest(&format!("{}/{}/{name}", spec.namespace, spec.name));
         let file = Home::of(&digest).ok()?.dir.with_extension(EXTENSION);
         // Without it all of the group counts.
         let kept = std::fs::read(&file).unwrap_or_default();
@@ -62,29 +64,48 @@ impl Group {
     }
 
     /// Keeps that the run was refused for a failure.
-    pub(super) fn note_refused(mut self) -> Result<(), Failure> {
+    pub fn note_refused(mut self) -> Result<(), LocalError> {
         self.history.tries.insert(0, self.this_try);
         self.save()
     }
 
     /// Keeps that it runs.
-    pub(super) fn note_followed(mut self) -> Result<(), Failure> {
+    pub fn note_followed(mut self) -> Result<(), LocalError> {
+        // `followed_by` has already parsed each of these views.
         let ids = self.counted.iter().map(|(view, _)| typed(&view["id"]));
         self.history = GroupHistory {
             ran: Some(self.this_try),
-            after: ids.collect::<Result<_, _>>()?,
+            after: ids.flatten().collect(),
             tries: Vec::new(),
         };
         self.save()
     }
 
-    fn save(&self) -> Result<(), Failure> {
+    fn save(&self) -> Result<(), LocalError> {
         let text = serde_json::to_vec(&self.history).expect("ids are text");
         let part = self
             .file
             .with_extension(format!("{}.{EXTENSION}", std::process::id()));
         std::fs::write(&part, text)
             .and_then(|()| std::fs::rename(&part, &self.file))
-            .map_err(|e| Failure::file(format!("cannot write {}: {e}", self.file.display())))
+            .map_err(|e| LocalError::file(format!("cannot write {}: {e}", self.file.display())))
+    }
+}
+
+/// The field of an interrupted run's view that has the words after `prismctl run`.
+pub const INTERRUPTED: &str = "interrupted";
+
+impl Home {
+    /// A view of a job here. One that was interrupted counts as cancelled: nothing may ever go on with it.
+    pub fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
+        if view["finished"].is_null()
+            && !self.is_running()
+            && !prism_daemon::still_runs(&self.data())
+        {
+            view["status"] = JobState::Cancelled.as_str().into();
+            view["finished"] = view["created"].clone();
+            view[INTERRUPTED] = self.unfinished().into();
+        }
+        view
     }
 }

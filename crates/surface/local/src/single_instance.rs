@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use prism_spec::JobSpec;
 
-use super::directory::Home;
-use crate::exit::Failure;
+use crate::LocalError;
+use crate::directory::Home;
 
 /// Has the number of a run in the queue, and whose queue that is.
-pub(super) const TICKET: &str = "ticket";
+pub(crate) const TICKET: &str = "ticket";
 /// How often it is looked whether the earlier ones are over.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The place of a run among those of its name. One that may run beside others has nobody ahead.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Turn {
     queue: String,
     ahead: Vec<(u64, Home)>,
@@ -56,7 +56,7 @@ impl Home {
     ///
     /// # Errors
     /// When that cannot be written.
-    pub fn enqueue(&self, spec: &JobSpec) -> Result<Turn, Failure> {
+    pub fn enqueue(&self, spec: &JobSpec) -> Result<Turn, LocalError> {
         if !spec.single_instance {
             return Ok(Turn::default());
         }

@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::directory::Home;
+use crate::directory::Home;
 
 /// How long a run that is over waits for its readers. Slower ones go on with a node of their own.
 const READERS: Duration = Duration::from_secs(2);

@@ -6,21 +6,18 @@ use std::time::Duration;
 use prism_spec::JobSpec;
 use prism_types::Resources;
 
-use super::capacity;
-use super::directory::Home;
-use super::embedded::Node;
-use super::single_instance::Turn;
-use crate::exit::Failure;
-use crate::output::Out;
-use crate::server::Server;
-
-/// How often it is looked whether a job that waits was cancelled.
-const LOOK: Duration = Duration::from_millis(200);
+use crate::LocalError;
+use crate::RunObserver;
+use crate::capacity;
+use crate::directory::Home;
+use crate::node::LocalNode;
+use crate::single_instance::Turn;
 
 /// How often it is looked for more memory: more seldom than a run that waits for any does.
 const GROW: Duration = Duration::from_secs(1);
 
 /// A run on its way to its share of the machine.
+#[derive(Debug)]
 pub struct Admission<'a> {
     home: &'a Home,
     spec: &'a JobSpec,
@@ -39,8 +36,8 @@ impl<'a> Admission<'a> {
         home: &'a Home,
         spec: &'a JobSpec,
         machine: Resources,
-        out: &Out,
-    ) -> Result<Self, Failure> {
+        out: &impl RunObserver,
+    ) -> Result<Self, LocalError> {
         let mut own = Self {
             home,
             spec,
@@ -57,7 +54,7 @@ impl<'a> Admission<'a> {
         Ok(own)
     }
 
-    async fn take_share(&mut self, out: &Out) -> Resources {
+    async fn take_share(&mut self, out: &impl RunObserver) -> Resources {
         let tell = |why: &str| {
             self.home.note_wait(Some(why));
             out.note(why);
@@ -71,24 +68,17 @@ impl<'a> Admission<'a> {
     /// Once the job is there: returns when its node has the share, or the job is over.
     ///
     /// # Errors
-    /// What the node says.
-    pub async fn wait(
+    /// Those of `is_over`.
+    pub async fn wait<E>(
         &mut self,
-        node: &Node,
-        server: &Server,
-        id: &str,
-        out: &Out,
-    ) -> Result<(), Failure> {
+        node: &LocalNode,
+        is_over: impl Future<Output = Result<(), E>>,
+        out: &impl RunObserver,
+    ) -> Result<(), E> {
         self.turn.let_others_in();
         if self.share.is_some() {
             return Ok(());
         }
-        let is_over = async {
-            while !server.client().jobs().get(id).await?.status.is_final() {
-                tokio::time::sleep(LOOK).await;
-            }
-            Ok(())
-        };
         tokio::select! {
             over = is_over => over,
             share = self.take_share(out) => {
@@ -100,7 +90,7 @@ impl<'a> Admission<'a> {
     }
 
     /// Gives its node the memory that other runs give back, and others what its last tasks cannot use. Never ends.
-    pub async fn adjust(&mut self, node: &Node) {
+    pub async fn adjust(&mut self, node: &LocalNode) {
         let all = self.spec.task_count();
         let mut wanted = capacity::wanted(self.spec, all, &self.machine);
         while let Some(has) = self.share {
@@ -129,7 +119,7 @@ impl<'a> Admission<'a> {
     /// With those that failed or were cancelled, which `job retry` may begin at any moment.
     fn tasks_left(&self) -> Option<u32> {
         let counts: prism_api::TaskCounts =
-            crate::server::typed(&self.home.view()?["counts"]).ok()?;
+            crate::directory::typed(&self.home.view()?["counts"]).ok()?;
         counts
             .total
             .saturating_sub(counts.completed)
@@ -142,14 +132,15 @@ impl<'a> Admission<'a> {
 const WAITS: &str = "waits";
 
 impl Home {
-    pub(super) fn note_wait(&self, why: Option<&str>) {
+    pub(crate) fn note_wait(&self, why: Option<&str>) {
         let _then_only_its_terminal_says_why = match why {
             Some(why) => std::fs::write(self.wait_file(), why),
             None => std::fs::remove_file(self.wait_file()),
         };
     }
 
-    pub(super) fn wait_file(&self) -> std::path::PathBuf {
+    /// The file that says what the run is waiting for.
+    pub fn wait_file(&self) -> std::path::PathBuf {
         self.dir.join(WAITS)
     }
 }

@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use prism_types::JobState;
 
-use super::directory::{Home, Lock};
-use crate::exit::Failure;
-use crate::output::Out;
+use crate::LocalError;
+use crate::RunObserver;
+use crate::directory::{Home, Lock};
+use crate::units;
 
 /// Locked by the process that runs the job. `lock` is held by whoever only reads a finished run too.
-pub(super) const RUNNING: &str = "running";
+pub(crate) const RUNNING: &str = "running";
 /// How often it is looked whether a reader is gone.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// A directory that this process runs in.
+#[derive(Debug)]
 pub struct Claim {
     /// The directory.
     pub home: Home,
@@ -29,7 +31,7 @@ impl Home {
     ///
     /// # Errors
     /// As [`Home::of`].
-    pub fn last_of(digest: &str) -> Result<Self, Failure> {
+    pub fn last_of(digest: &str) -> Result<Self, LocalError> {
         let first = Self::of(digest)?;
         let all = first.of_same_content();
         let newest = all.iter().filter_map(Self::job).max();
@@ -65,7 +67,7 @@ impl Home {
     ///
     /// # Errors
     /// When the directory cannot be written.
-    pub fn mark_running(&self) -> Result<Option<File>, Failure> {
+    pub fn mark_running(&self) -> Result<Option<File>, LocalError> {
         let file = crate::dirs::make_private(&self.dir)
             .and_then(|()| File::create(self.dir.join(RUNNING)))
             .map_err(|e| self.fail("prepare", &e))?;
@@ -80,9 +82,9 @@ impl Home {
         }
         // What an earlier run here took is not this one's.
         for name in [
-            super::capacity::TAKEN,
-            super::capacity::NEEDS,
-            super::single_instance::TICKET,
+            crate::capacity::TAKEN,
+            crate::capacity::NEEDS,
+            crate::single_instance::TICKET,
         ] {
             let _ = std::fs::remove_file(self.dir.join(name));
         }
@@ -94,7 +96,12 @@ impl Home {
     ///
     /// # Errors
     /// When the same runs already and none is to run beside it, or a directory cannot be made.
-    pub async fn claim(&self, new: bool, is_filter: bool, out: &Out) -> Result<Claim, Failure> {
+    pub async fn claim(
+        &self,
+        new: bool,
+        is_filter: bool,
+        out: &impl RunObserver,
+    ) -> Result<Claim, LocalError> {
         let Some(running) = self.mark_running()? else {
             return match new || is_filter {
                 true => self.claim_spare(Vec::new()),
@@ -135,8 +142,8 @@ impl Home {
     }
 
     /// A further directory for the same content; not made yet.
-    pub(super) fn spare(&self) -> Self {
-        let (now, pid) = (crate::server::now().0, std::process::id());
+    pub(crate) fn spare(&self) -> Self {
+        let (now, pid) = (units::now().0, std::process::id());
         Self {
             root: self.root.clone(),
             dir: self
@@ -145,7 +152,7 @@ impl Home {
         }
     }
 
-    fn claim_spare(&self, mut held: Vec<File>) -> Result<Claim, Failure> {
+    fn claim_spare(&self, mut held: Vec<File>) -> Result<Claim, LocalError> {
         let mut free = self.of_same_content();
         free.retain(|home| {
             home.dir != self.dir && !home.is_unfinished() && !home.is_locked() && !home.is_full()

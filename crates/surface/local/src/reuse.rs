@@ -3,15 +3,15 @@
 use prism_spec::{JobSpec, Keep, SpecChange, Submission};
 use prism_types::JobState;
 
-use super::directory::Home;
-use crate::exit::Failure;
-use crate::output::Out;
+use crate::LocalError;
+use crate::RunObserver;
+use crate::directory::Home;
 
 /// The words after `prismctl run` and the spec of the sweep that ran there.
 const SWEEP: &str = "sweep.json";
 
 /// So many of the last sweeps of its name a file may extend.
-pub(super) const TRIED: u32 = 50;
+pub const TRIED: u32 = 50;
 
 impl Home {
     /// Keeps which sweep runs here. Without it a file with more in it is another run.
@@ -32,7 +32,7 @@ impl Home {
     ///
     /// # Errors
     /// When that one still runs, so that its beams would be computed twice.
-    pub fn inherit(self, file: &Submission, out: &Out) -> Result<Self, Failure> {
+    pub fn inherit(self, file: &Submission, out: &impl RunObserver) -> Result<Self, LocalError> {
         let spec = &file.spec;
         let name = &spec.name;
         let has_completed = || {
@@ -51,14 +51,14 @@ impl Home {
                 .first()
                 .filter(|last| !last.is_locked())
                 .and_then(Self::view);
-            let work = super::limits::work_digest(file);
+            let work = crate::limits::work_digest(file);
             let same = earlier.iter().take(TRIED as usize).find_map(|home| {
-                let run: prism_api::JobView = crate::server::typed(&home.view()?).ok()?;
-                (run.labels.get(crate::verb::job::WORK_LABEL)? == work.as_ref()?)
+                let run: prism_api::JobView = crate::directory::typed(&home.view()?).ok()?;
+                (run.labels.get(crate::labels::WORK_LABEL)? == work.as_ref()?)
                     .then_some((home, run))
             });
             if let Some((last, run)) = same
-                && super::limits::is_partial(&run)
+                && crate::limits::is_partial(&run)
                 && let Some(_lock) = last.try_lock()?
                 && !prism_daemon::still_runs(&last.data())
             {
@@ -84,8 +84,8 @@ impl Home {
         self,
         file: &Submission,
         earlier: &[Self],
-        out: &Out,
-    ) -> Result<Self, Failure> {
+        out: &impl RunObserver,
+    ) -> Result<Self, LocalError> {
         let (spec, name) = (&file.spec, &file.spec.name);
         let mut refused = Vec::new();
         let extends = |home: &&Self| {
@@ -106,7 +106,7 @@ impl Home {
                 out.note(&format!(
                     "starting a new run, separate from the earlier {name}: {why}"
                 ));
-                crate::project::version::note_newest(file, why.change == SpecChange::Project);
+                out.sweep_not_reused(file, why.change == SpecChange::Project);
             }
             return Ok(self);
         };
@@ -118,12 +118,12 @@ impl Home {
             let next = format!(
                 "add the others: prismctl sweep extend {name} FILE; or start a new run with --new"
             );
-            return Err(Failure::failed(prism_types::Fault::DataInUse, text).next(next));
+            return Err(LocalError::failed(prism_types::Fault::DataInUse, text).next(next));
         }
         self.take_over(last)
     }
 
-    fn take_over(self, last: &Self) -> Result<Self, Failure> {
+    fn take_over(self, last: &Self) -> Result<Self, LocalError> {
         let own = match self.data().exists() {
             true => self.spare(),
             false => self,

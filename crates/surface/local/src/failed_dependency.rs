@@ -5,19 +5,20 @@ use prism_api::{JobKind, JobView, TaskCounts};
 use prism_spec::{JobSpec, Work};
 use prism_types::{JobId, JobState, Reason};
 
-use super::directory::Home;
-use crate::exit::Failure;
-use crate::server::{now, typed};
+use crate::LocalError;
+use crate::directory::Home;
+use crate::directory::typed;
+use crate::units::now;
 
-fn home_of(spec: &JobSpec) -> Result<Home, Failure> {
-    Home::of(&super::hex_digest(&format!(
+fn home_of(spec: &JobSpec) -> Result<Home, LocalError> {
+    Home::of(&crate::digest::hex_digest(&format!(
         "refused {}/{}",
         spec.namespace, spec.name
     )))
 }
 
 /// Removes the last refusal of its name.
-pub(super) fn forget(spec: &JobSpec) -> Result<(), Failure> {
+pub fn forget(spec: &JobSpec) -> Result<(), LocalError> {
     let home = home_of(spec)?;
     match std::fs::remove_dir_all(&home.dir) {
         Err(e) if home.job().is_some() => Err(home.fail("remove", &e)),
@@ -26,7 +27,7 @@ pub(super) fn forget(spec: &JobSpec) -> Result<(), Failure> {
 }
 
 /// Keeps one.
-pub(super) fn keep(spec: &JobSpec, after: Vec<String>, why: &Failure) -> Result<(), Failure> {
+pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalError> {
     let (home, now, total) = (home_of(spec)?, now(), u64::from(spec.task_count()));
     let view = JobView {
         id: JobId::new(now.0, std::process::id().into()),
@@ -58,7 +59,7 @@ pub(super) fn keep(spec: &JobSpec, after: Vec<String>, why: &Failure) -> Result<
         after,
         labels: spec.labels.clone(),
         reason: Some(Reason::DependencyFailed),
-        message: Some(why.message().to_owned()),
+        message: Some(why.to_owned()),
         created: now,
         started: None,
         finished: Some(now),
@@ -81,16 +82,16 @@ pub fn refused_view(job: &str) -> Option<serde_json::Value> {
 
 impl Home {
     /// What is told to whoever asks for more of its job, if that is such a one.
-    pub(super) fn refusal(&self) -> Option<Failure> {
+    pub fn refusal(&self) -> Option<LocalError> {
         let job: JobView = typed(&self.view().filter(|_| !self.data().exists())?).ok()?;
         let why = job
             .message
             .filter(|_| job.reason == Some(Reason::DependencyFailed))?;
-        let failure = Failure::defect(format!("{} is {}: {why}", job.name, job.status));
+        let failure = LocalError::defect(format!("{} is {}: {why}", job.name, job.status));
         let next = format!(
             "find the IDs of earlier runs with: prismctl job ls --name {}",
             job.name
         );
-        Some(failure.because(Reason::DependencyFailed, "").next(next))
+        Some(failure.because(Reason::DependencyFailed).next(next))
     }
 }

@@ -11,9 +11,10 @@ use std::time::{Duration, SystemTime};
 
 use prism_types::Reason;
 
-use super::directory::{Home, open_lock};
-use crate::exit::Failure;
-use crate::output::{Out, human};
+use crate::LocalError;
+use crate::RunObserver;
+use crate::directory::{Home, open_lock};
+use crate::units;
 
 /// What finished runs may take on the disk together, and how long they are kept.
 const KEEP_BYTES: u64 = 1 << 30;
@@ -48,7 +49,7 @@ impl Home {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             let path = entry.path();
             // It tells of runs that are gone by then.
-            if path.extension() == Some(super::group::EXTENSION.as_ref()) && age() > Some(KEEP_TIME)
+            if path.extension() == Some(crate::group::EXTENSION.as_ref()) && age() > Some(KEEP_TIME)
             {
                 let _ = std::fs::remove_file(path);
             }
@@ -56,7 +57,7 @@ impl Home {
     }
 
     /// Whether the next run of its content is to have another directory: all runs in one make room together.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.job().is_some() && !self.is_unfinished() && measured(&self.dir) > KEEP_BYTES / 16
     }
 
@@ -82,22 +83,22 @@ impl Home {
     ///
     /// # Errors
     /// When there is less than it needs.
-    pub fn has_room(&self) -> Result<(), Failure> {
+    pub fn has_room(&self) -> Result<(), LocalError> {
         match self.free().filter(|free| *free < NEEDED) {
             None => Ok(()),
             Some(free) => {
-                let (free, needed) = (human::size(free), human::size(NEEDED));
+                let (free, needed) = (units::size(free), units::size(NEEDED));
                 let place = self.root.display();
                 let text =
                     format!("the disk is full: {place} has {free} left, and a run needs {needed}");
-                Err(Failure::file(text)
+                Err(LocalError::file(text)
                     .next("free some disk space, or set XDG_STATE_HOME to another directory"))
             }
         }
     }
 
     /// Says so whenever the disk gets full while a run goes on, and when it goes on. For ever.
-    pub async fn tell_when_full(&self, out: &Out) {
+    pub async fn tell_when_full(&self, out: &impl RunObserver) {
         let mut was_full = false;
         loop {
             tokio::time::sleep(LOOK).await;
@@ -206,7 +207,7 @@ pub fn shares_directory(id: &str) -> bool {
 ///
 /// # Errors
 /// When its directory cannot be changed.
-pub fn forget(id: &str) -> Result<(), Failure> {
+pub fn forget(id: &str) -> Result<(), LocalError> {
     Home::of_job(id).map_or(Ok(()), |home| {
         home.forget(id).map_err(|e| home.fail("change", &e))
     })
@@ -216,8 +217,8 @@ pub fn forget(id: &str) -> Result<(), Failure> {
 ///
 /// # Errors
 /// When it goes on, or its files stay.
-pub fn remove(id: &str) -> Result<(), Failure> {
-    let refuse = |why: String| Failure::file(why).because(Reason::WrongState, "");
+pub fn remove(id: &str) -> Result<(), LocalError> {
+    let refuse = |why: String| LocalError::file(why).because(Reason::WrongState);
     let home = Home::of_job(id).ok_or_else(|| refuse(format!("run {id} no longer exists")))?;
     // Held over the removal, so that no run begins in a directory that vanishes.
     let lock = open_lock(&home.dir)
@@ -229,7 +230,7 @@ pub fn remove(id: &str) -> Result<(), Failure> {
         );
     }
     std::fs::remove_dir_all(&home.dir)
-        .map_err(|e| Failure::file(format!("cannot remove {}: {e}", home.dir.display())))
+        .map_err(|e| LocalError::file(format!("cannot remove {}: {e}", home.dir.display())))
 }
 
 /// Whether the run of a job of this name or id was removed to make room.

@@ -8,18 +8,18 @@ use std::time::{Duration, SystemTime};
 use prism_spec::JobSpec;
 use prism_types::{Bytes, Resources};
 
-use super::directory::Home;
-use crate::output::human;
+use crate::directory::Home;
+use crate::units;
 
 /// Has what a run may use, and where.
-pub(super) const TAKEN: &str = "memory";
+pub(crate) const TAKEN: &str = "memory";
 /// Has what a run that waits needs for one task, and where.
-pub(super) const NEEDS: &str = "needs";
+pub(crate) const NEEDS: &str = "needs";
 /// How often it is looked whether another run is over.
 const LOOK: Duration = Duration::from_millis(300);
 
 /// What a run may use at most: what as many ask for as can run at once of the tasks that are `left`.
-pub(super) fn wanted(spec: &JobSpec, left: u32, machine: &Resources) -> Bytes {
+pub(crate) fn wanted(spec: &JobSpec, left: u32, machine: &Resources) -> Bytes {
     let most = left.min(spec.concurrency.unwrap_or(u32::MAX));
     let each = spec.resources;
     let at_once = each.times_in(machine, most.max(1));
@@ -76,8 +76,8 @@ impl Home {
             if std::mem::replace(&mut told, others.clone()) != others {
                 tell(&format!(
                     "waiting for memory: a task requests {}, and other runs leave {} of this machine's memory ({})",
-                    human::size(largest(spec).0),
-                    human::size(free.0),
+                    units::size(largest(spec).0),
+                    units::size(free.0),
                     others.join(", "),
                 ));
             }
@@ -86,7 +86,7 @@ impl Home {
     }
 
     /// One look; what is free and who has the rest, if that is too little.
-    pub(super) fn try_share(
+    pub(crate) fn try_share(
         &self,
         spec: &JobSpec,
         left: u32,
@@ -137,7 +137,7 @@ impl Home {
 
     fn came(&self) -> Option<SystemTime> {
         self.dir
-            .join(super::claim::RUNNING)
+            .join(crate::claim::RUNNING)
             .metadata()
             .ok()?
             .modified()

@@ -10,14 +10,16 @@ use prism_faults::point;
 use prism_types::{Fault, Name, TimeMs};
 use serde_json::Value;
 
+use crate::LocalError;
 use crate::dirs;
-use crate::exit::Failure;
 
 /// The directory of one run.
 #[derive(Clone, Debug)]
 pub struct Home {
-    pub(super) root: PathBuf,
-    pub(super) dir: PathBuf,
+    /// The parent of all run directories.
+    pub root: PathBuf,
+    /// This run's directory.
+    pub dir: PathBuf,
 }
 
 /// Held while the run goes on; the system lets go of it when the process ends, however it ends.
@@ -31,14 +33,14 @@ impl Home {
     ///
     /// # Errors
     /// When it is not known where a person's state is kept.
-    pub fn of(digest: &str) -> Result<Self, Failure> {
+    pub fn of(digest: &str) -> Result<Self, LocalError> {
         let state = dirs::state().ok_or_else(|| {
-            Failure::file("cannot store the run: XDG_STATE_HOME is not set and there is no writable home directory")
+            LocalError::file("cannot store the run: XDG_STATE_HOME is not set and there is no writable home directory")
         })?;
         Ok(Self::beneath(state.join("run"), digest))
     }
 
-    pub(super) fn beneath(root: PathBuf, digest: &str) -> Self {
+    pub(crate) fn beneath(root: PathBuf, digest: &str) -> Self {
         let dir = root.join(digest.get(..16).unwrap_or(digest));
         Self { root, dir }
     }
@@ -62,7 +64,7 @@ impl Home {
     }
 
     /// When that was.
-    pub(super) fn viewed(&self) -> Option<TimeMs> {
+    pub(crate) fn viewed(&self) -> Option<TimeMs> {
         let when = self
             .dir
             .join("view.json")
@@ -106,7 +108,7 @@ impl Home {
     }
 
     /// Whether a job of this id ran here, and not as the last one.
-    pub(super) fn has_run(&self, id: &str) -> bool {
+    pub fn has_run(&self, id: &str) -> bool {
         let is_id = id.bytes().all(|b| b.is_ascii_alphanumeric());
         is_id && self.dir.join(EARLIER).join(id).exists()
     }
@@ -117,7 +119,7 @@ impl Home {
     }
 
     /// Whether a process has locked this file of it.
-    pub(super) fn is_held(&self, name: &str) -> bool {
+    pub(crate) fn is_held(&self, name: &str) -> bool {
         // Looking must not make it, nor change when it was last used.
         let lock = File::open(self.dir.join(name));
         lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
@@ -143,7 +145,7 @@ impl Home {
     }
 
     /// Takes a job out of the lists. If it was the last, the one before it is that now.
-    pub(super) fn forget(&self, id: &str) -> std::io::Result<()> {
+    pub fn forget(&self, id: &str) -> std::io::Result<()> {
         let earlier = self.dir.join(EARLIER);
         if self.has_run(id) {
             return std::fs::remove_file(earlier.join(id));
@@ -222,7 +224,7 @@ impl Home {
     ///
     /// # Errors
     /// When another process has it, or the directory cannot be made.
-    pub fn lock(&self) -> Result<Lock, Failure> {
+    pub fn lock(&self) -> Result<Lock, LocalError> {
         if let Some(lock) = self.try_lock()? {
             return Ok(lock);
         }
@@ -232,29 +234,30 @@ impl Home {
     }
 
     /// The process that has the lock, or had it last.
-    pub(super) fn holder(&self) -> Option<u32> {
+    pub(crate) fn holder(&self) -> Option<u32> {
         let pid = std::fs::read_to_string(self.dir.join("lock")).ok()?;
         pid.trim().parse().ok()
     }
 
     /// That process, if it was stopped, as by Ctrl-Z: it answers nobody.
-    pub(super) fn suspended_holder(&self) -> Option<u32> {
+    pub fn suspended_holder(&self) -> Option<u32> {
         let pid = self.holder().filter(|_| self.is_locked())?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit_once(')')?.1.starts_with(" T").then_some(pid)
     }
 
-    pub(super) fn already_running(&self) -> Failure {
+    /// The error for a run that another process has locked.
+    pub fn already_running(&self) -> LocalError {
         let job = self.job().map_or("NAME".to_owned(), |(_, name)| name);
         let pid = self
             .holder()
             .map_or(String::new(), |p| format!(" (pid {p})"));
         let (place, there) = match self.offered_elsewhere() {
-            Some(host) => (format!(" {}", super::endpoint::elsewhere(&host)), " there"),
+            Some(host) => (format!(" {}", crate::endpoint::elsewhere(&host)), " there"),
             None => (pid, ""),
         };
         let text = format!("this file is already running{place}; nothing was started");
-        Failure::failed(Fault::DataInUse, text).next(format!(
+        LocalError::failed(Fault::DataInUse, text).next(format!(
             "follow it with `prismctl job logs {job} --follow`{there}, or stop it with Ctrl-C in its terminal; --new starts another run"
         ))
     }
@@ -263,7 +266,7 @@ impl Home {
     ///
     /// # Errors
     /// When the directory cannot be made.
-    pub fn try_lock(&self) -> Result<Option<Lock>, Failure> {
+    pub fn try_lock(&self) -> Result<Option<Lock>, LocalError> {
         let fail = |e: std::io::Error| self.fail("prepare", &e);
         point!("run.home.before_make")
             .and_then(|()| dirs::make_private(&self.dir))
@@ -288,7 +291,7 @@ impl Home {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn mark_unfinished(&self, words: &str) -> Result<(), Failure> {
+    pub fn mark_unfinished(&self, words: &str) -> Result<(), LocalError> {
         let text = format!("{words}\n");
         point!("run.home.before_mark")
             .and_then(|()| std::fs::write(self.dir.join("unfinished"), text))
@@ -300,15 +303,15 @@ impl Home {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn mark_finished(&self) -> Result<(), Failure> {
+    pub fn mark_finished(&self) -> Result<(), LocalError> {
         point!("run.home.before_finish")
             .and_then(|()| std::fs::remove_file(self.dir.join("unfinished")))
             .and_then(|()| point!("run.home.after_finish"))
             .map_err(|e| self.fail("mark", &e))
     }
 
-    pub(super) fn fail(&self, what: &str, e: &std::io::Error) -> Failure {
-        Failure::failed(
+    pub(crate) fn fail(&self, what: &str, e: &std::io::Error) -> LocalError {
+        LocalError::failed(
             Fault::DataDir,
             format!(
                 "cannot {what} the run directory {}: {e}",
@@ -327,11 +330,16 @@ impl Home {
 /// Holds how the jobs stood that ran before the last one, by their ids.
 const EARLIER: &str = "earlier";
 
-pub(super) fn read_view(path: &Path) -> Option<Value> {
+pub(crate) fn read_view(path: &Path) -> Option<Value> {
     serde_json::from_slice(&std::fs::read(path).ok()?).ok()
 }
 
-pub(super) fn open_lock(dir: &Path) -> std::io::Result<File> {
+/// Parses a stored view, or a part of one.
+pub(crate) fn typed<T: serde::de::DeserializeOwned>(view: &Value) -> serde_json::Result<T> {
+    T::deserialize(view)
+}
+
+pub(crate) fn open_lock(dir: &Path) -> std::io::Result<File> {
     OpenOptions::new()
         .read(true)
         .write(true)
@@ -352,9 +360,9 @@ mod tests {
         let lock = home.lock().unwrap();
         let told = home.lock().unwrap_err();
         assert!(
-            told.message()
+            told.message
                 .contains(&format!("pid {}", std::process::id())),
-            "{told}"
+            "{told:?}"
         );
         drop(lock);
         assert!(home.lock().is_ok());

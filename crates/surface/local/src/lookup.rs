@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use prism_types::Name;
 
-use super::directory::Home;
+use crate::directory::Home;
 
 /// The one that this command works in. Without it a name means a run of any, as on a server.
 static NAMESPACE: OnceLock<Name> = OnceLock::new();
@@ -16,7 +16,7 @@ pub fn work_in(namespace: &Name) {
 
 impl Home {
     /// Those of the runs of the command's namespace.
-    pub(super) fn of_namespace() -> impl Iterator<Item = Self> {
+    pub fn of_namespace() -> impl Iterator<Item = Self> {
         Self::all().into_iter().filter(Self::is_in_namespace)
     }
 

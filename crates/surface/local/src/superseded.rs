@@ -5,13 +5,13 @@ use std::path::Path;
 use prism_api::JobView;
 use prism_spec::{IsolationSpec, JobSpec, limits};
 
-use super::directory::Home;
-use crate::server::{Server, typed};
-use crate::verb::job::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
+use crate::directory::Home;
+use crate::directory::typed;
+use crate::labels::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 
 /// The label by which earlier runs see whether this one may have written over their files, if it has room beside so many `others`. A run
 /// without it may have written anywhere.
-pub(super) fn label(spec: &JobSpec, others: usize) -> Option<(String, String)> {
+pub fn label(spec: &JobSpec, others: usize) -> Option<(String, String)> {
     if spec.isolation == IsolationSpec::None || others >= limits::LABELS_MAX {
         return None;
     }
@@ -33,7 +33,7 @@ fn written(spec: &JobSpec) -> impl Iterator<Item = &Path> {
 }
 
 /// The one among the runs of its name that did the same work since, or may have written over its files.
-pub(super) fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Option<&'a JobView> {
+pub fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Option<&'a JobView> {
     // What a sweep has found is kept with it.
     if file.sweep().is_some() {
         return None;
@@ -65,20 +65,20 @@ pub(super) fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Op
 }
 
 fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
-    let digest = super::hex_digest(&format!("on a server {}/{}", file.namespace, file.name));
+    let digest =
+        crate::digest::hex_digest(&format!("on a server {}/{}", file.namespace, file.name));
     Some(
         Home::of(&digest)
             .ok()?
             .dir
-            .with_extension(super::group::EXTENSION),
+            .with_extension(crate::group::EXTENSION),
     )
 }
 
 /// Keeps a run on a server for the runs of its name without one, if there are any.
-pub(super) async fn keep_of_server(server: &Server, file: &JobSpec, id: &str) -> Option<()> {
+pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &str) -> Option<()> {
     Home::of_job(file.name.as_str())?;
-    let run = server
-        .client()
+    let run = client
         .jobs()
         .get(id)
         .await
@@ -89,7 +89,7 @@ pub(super) async fn keep_of_server(server: &Server, file: &JobSpec, id: &str) ->
 }
 
 /// The runs of a name that were made without a server, and the last that was watched on one.
-pub(super) fn runs_here(file: &JobSpec) -> Vec<JobView> {
+pub fn runs_here(file: &JobSpec) -> Vec<JobView> {
     let homes = Home::all_of_job(file.name.as_str());
     let last = |home: &Home| {
         let mut view = home.view()?;
@@ -102,7 +102,7 @@ pub(super) fn runs_here(file: &JobSpec) -> Vec<JobView> {
     let views = homes
         .iter()
         .flat_map(|home| last(home).into_iter().chain(home.earlier_views()));
-    let of_server = file_of_server(file).and_then(|path| super::directory::read_view(&path));
+    let of_server = file_of_server(file).and_then(|path| crate::directory::read_view(&path));
     views
         .chain(of_server)
         .filter_map(|view| typed(&view).ok())

@@ -1,0 +1,43 @@
+//! The cache of images, uploads and persistent volumes that local runs share.
+
+use std::path::PathBuf;
+
+use prism_content::Registries;
+
+use crate::LocalError;
+use crate::dirs;
+
+/// The cache directory, if there is a state directory.
+pub fn cache_dir() -> Option<PathBuf> {
+    Some(dirs::state()?.join("cache"))
+}
+
+/// Those of an embedded node, by the variables that `prismd` reads.
+///
+/// # Errors
+/// When a mirror is none.
+pub(crate) fn offers() -> Result<prism_daemon::Offers, LocalError> {
+    let list = |name| {
+        Vec::from_iter(
+            std::env::var(name)
+                .unwrap_or_default()
+                .split_terminator(',')
+                .map(str::to_owned),
+        )
+    };
+    let (usual, registries) = (
+        prism_daemon::Offers::default(),
+        Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
+            .map_err(LocalError::usage)?,
+    );
+    let size = list("PRISM_IMAGE_CACHE")
+        .first()
+        .map(|size| size.parse())
+        .transpose()
+        .map_err(|e| LocalError::usage(format!("PRISM_IMAGE_CACHE: {e}")))?;
+    Ok(prism_daemon::Offers {
+        registries,
+        image_cache: size.unwrap_or(usual.image_cache),
+        ..usual
+    })
+}

@@ -37,7 +37,7 @@ impl ErrorBody {
             code: rejection.reason.as_code().to_owned(),
             message: rejection.message.clone(),
             reason: rejection.reason,
-            cause: FailureCause::of_rejection(rejection),
+            cause: rejection.cause,
             retryable: rejection.retryable,
             outcome: rejection.outcome,
             request_id: request_id.into(),

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{JobId, MessageMarker, Name, Reason, Rejection, nearest};
+use prism_types::{FailureCause, JobId, Name, Reason, Rejection, nearest};
 
 use crate::namespace::default_name;
 use crate::view::not_found;
@@ -305,10 +305,8 @@ impl State {
         };
         let near = nearest(text, known().map(Name::as_str));
         let text: String = text.chars().take(80).collect();
-        let mut message = format!(
-            "{missing} {text:?}",
-            missing = MessageMarker::NamespaceMissing
-        );
+        // Released clients match the start of this message.
+        let mut message = format!("there is no namespace {text:?}");
         if let Some(near) = near {
             message.push_str(&format!("; did you mean {near}"));
         } else if visibility.only.is_some() {
@@ -320,6 +318,6 @@ impl State {
         } else {
             message.push_str("; an administrator can create it with prismctl namespace create");
         }
-        Err(Rejection::new(Reason::NotFound, message))
+        Err(Rejection::new(Reason::NotFound, message).with_cause(FailureCause::NamespaceMissing))
     }
 }

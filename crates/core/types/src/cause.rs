@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MessageMarker, Rejection};
+mod legacy;
 
 /// Why a request was rejected or a node cannot run some work. More specific than [`crate::Reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,10 @@ pub enum FailureCause {
     UnknownParameter,
     /// A sweep cannot be extended because its project has changed.
     ProjectChanged,
+    /// A node cannot open the image file that it was asked to load.
+    ImageUnreadable,
+    /// Uploaded content does not match its digest.
+    DigestMismatch,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -52,17 +56,9 @@ impl FailureCause {
         Self::QuotaExceeded,
         Self::UnknownParameter,
         Self::ProjectChanged,
+        Self::ImageUnreadable,
+        Self::DigestMismatch,
     ];
-
-    /// Reads the cause from a rejection, whose layout is fixed by the session protocol.
-    pub fn of_rejection(rejection: &Rejection) -> Option<Self> {
-        [
-            (MessageMarker::NamespaceMissing, Self::NamespaceMissing),
-            (MessageMarker::QuotaExceeded, Self::QuotaExceeded),
-        ]
-        .into_iter()
-        .find_map(|(marker, cause)| marker.starts(&rejection.message).then_some(cause))
-    }
 
     /// Whether the node cannot run the work until someone changes the node or the work.
     pub const fn rules_out_node(self) -> bool {

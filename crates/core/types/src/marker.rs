@@ -104,10 +104,6 @@ markers! {
     RecentTrouble = "last hour",
     /// A node could not open an image file.
     ImageUnreadable = "cannot open it",
-    /// Starts the rejection of an unknown namespace. Frozen.
-    NamespaceMissing = "there is no namespace",
-    /// Starts the rejection of work that exceeds a quota. Frozen.
-    QuotaExceeded = "quota of namespace",
 }
 
 impl MessageMarker {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::{FailureCause, Millis};
 
 /// Stable reasons. Clients match on them; `as_code` gives the page that `prismctl explain` prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -159,6 +159,9 @@ pub enum Outcome {
 pub struct Rejection {
     /// For programs.
     pub reason: Reason,
+    /// More specific cause, if there is one.
+    #[serde(default, with = "crate::named::only")]
+    pub cause: Option<FailureCause>,
     /// For people: what failed, why, and what to do next.
     pub message: String,
     /// Whether the same request may succeed later.
@@ -174,6 +177,7 @@ impl Rejection {
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
+            cause: None,
             message: message.into(),
             retryable: false,
             retry_after: None,
@@ -196,6 +200,13 @@ impl Rejection {
             ..Self::retryable(reason, message)
         }
     }
+
+    /// Sets the specific cause.
+    #[must_use]
+    pub fn with_cause(mut self, cause: FailureCause) -> Self {
+        self.cause = Some(cause);
+        self
+    }
 }
 
 impl fmt::Display for Rejection {
@@ -209,6 +220,14 @@ impl std::error::Error for Rejection {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_named_encoding_keeps_the_cause() {
+        let sent =
+            Rejection::new(Reason::Overloaded, "full").with_cause(FailureCause::QuotaExceeded);
+        let bytes = crate::named::append(&sent, Vec::new()).unwrap();
+        assert_eq!(crate::named::decode::<Rejection>(&bytes).unwrap(), sent);
+    }
 
     #[test]
     fn every_reason_has_one_code() {

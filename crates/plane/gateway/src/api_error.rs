@@ -11,7 +11,6 @@ use serde_json::{Map, Value};
 pub(crate) struct ApiError {
     pub(crate) rejection: Rejection,
     pub(crate) status: u16,
-    pub(crate) cause: Option<FailureCause>,
     pub(crate) details: Box<Map<String, Value>>,
     /// Value of the `allow` header, for 405.
     pub(crate) allow: Option<Box<str>>,
@@ -40,7 +39,7 @@ impl ApiError {
     }
 
     pub(crate) fn with_cause(mut self, cause: FailureCause) -> Self {
-        self.cause = Some(cause);
+        self.rejection.cause = Some(cause);
         self
     }
 
@@ -82,7 +81,6 @@ impl ApiError {
     /// The body that goes out.
     pub(crate) fn body(&self, request_id: &str) -> ErrorBody {
         let mut body = ErrorBody::new(&self.rejection, request_id);
-        body.cause = self.cause.or(body.cause);
         if let Value::Object(details) = &mut body.details {
             details.extend(
                 self.retry_after()
@@ -107,7 +105,6 @@ impl From<Rejection> for ApiError {
             rejection,
             details: Box::default(),
             allow: None,
-            cause: None,
         }
     }
 }

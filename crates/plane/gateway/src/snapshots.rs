@@ -10,7 +10,7 @@ use prism_control::{Located, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{RemovedRecord, SandboxRecord, State, Subject, Visibility};
-use prism_types::{Bytes, MessageMarker, Name, NodeId, NodeState, Reason, SandboxState};
+use prism_types::{Bytes, FailureCause, Name, NodeId, NodeState, Reason, SandboxState};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -343,8 +343,7 @@ async fn within_quota(
     Err(ApiError::new(
         Reason::Conflict,
         format!(
-            "{quota} {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots",
-            quota = MessageMarker::QuotaExceeded
+            "quota of namespace {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
         ),
-    ))
+    ).with_cause(FailureCause::QuotaExceeded))
 }

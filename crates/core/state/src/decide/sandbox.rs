@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use prism_spec::SandboxSpec;
 use prism_types::{
-    MessageMarker, NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs,
+    FailureCause, NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs,
 };
 
 use super::draft::Draft;
@@ -86,14 +86,14 @@ fn admit(d: &Draft<'_>, spec: &SandboxSpec) -> Result<(), Rejection> {
     }
     let living = d.state.usage(&spec.namespace).sandboxes;
     if let Some(most) = namespace.quota.sandboxes.filter(|most| living >= *most) {
+        // Released clients match the start of this message.
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(
-                "{quota} {}: sandboxes {living} of {most} in use; delete some or try again later",
+                "quota of namespace {}: sandboxes {living} of {most} in use; delete some or try again later",
                 spec.namespace,
-                quota = MessageMarker::QuotaExceeded
             ),
-        ));
+        ).with_cause(FailureCause::QuotaExceeded));
     }
     Ok(())
 }

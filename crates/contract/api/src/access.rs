@@ -17,6 +17,10 @@ words! {
     }
 }
 
+/// Key in the `details` of a node's [`ExplainView`]: a list of sentences about the node's outages
+/// and task failures in the last hour.
+pub const RECENT_TROUBLE: &str = "recent_trouble";
+
 wire! {
     /// Request to create a token.
     #[request]

@@ -28,7 +28,8 @@ mod webhook;
 
 pub use access::{
     AuditCheck, AuditView, CandidateView, EventPage, EventView, ExplainView, HealthView, ImageLoad,
-    ImageView, RemovedEvents, Role, TokenCreate, TokenCreated, TokenView, without_secret,
+    ImageView, RECENT_TROUBLE, RemovedEvents, Role, TokenCreate, TokenCreated, TokenView,
+    without_secret,
 };
 pub use cluster::{
     ClusterInfo, ClusterResources, DrainBody, DrainView, GossipHolderView, GossipKeyInstall,

@@ -264,6 +264,8 @@ pub enum RuntimeError {
     Unavailable(String),
     /// The runtime is busy. Nothing was changed; retry the request.
     Busy(String),
+    /// The image file to load cannot be opened. Nothing was changed.
+    ImageUnreadable(String),
 }
 
 impl std::fmt::Display for RuntimeError {
@@ -273,7 +275,8 @@ impl std::fmt::Display for RuntimeError {
             | Self::Invalid(m)
             | Self::Unsupported(m)
             | Self::Unavailable(m)
-            | Self::Busy(m) => f.write_str(m),
+            | Self::Busy(m)
+            | Self::ImageUnreadable(m) => f.write_str(m),
         }
     }
 }

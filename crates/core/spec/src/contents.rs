@@ -6,13 +6,10 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use crate::draft::{FileDraft, Program};
-use crate::error::{SpecError, quoted};
+use crate::error::{SpecCause, SpecError, quoted};
 use crate::job::FileSpec;
 use crate::limits;
 use crate::lines::Lines;
-
-/// What is said of a list to map over that is empty.
-pub const NO_LINES: &str = "has no lines";
 
 /// What has been read, and what of it is used.
 pub(crate) struct Store {
@@ -208,7 +205,11 @@ pub(crate) fn map_lines(
         lines.push(line);
     }
     if lines.is_empty() {
-        return fail(0, format!("{NO_LINES}: expected at least one"));
+        let why = format!(
+            "{}: has no lines: expected at least one",
+            quoted(&file.path)
+        );
+        return Err(file.at.error(why).with_cause(Some(SpecCause::EmptyList)));
     }
     Ok(lines.fit())
 }

@@ -33,6 +33,15 @@ impl Place {
     }
 }
 
+/// Causes of a [`SpecError`] that callers handle specially.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SpecCause {
+    /// The list to map over has no lines.
+    EmptyList,
+    /// `/dev/stdin` was given where a file is required.
+    StdinPath,
+}
+
 /// Why a spec file or request was refused. Prints as `sweep.yaml:7:3: field: message`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpecError {
@@ -44,6 +53,8 @@ pub struct SpecError {
     pub field: String,
     /// What is wrong, and what was expected.
     pub message: String,
+    /// The specific cause, if there is one.
+    pub cause: Option<SpecCause>,
 }
 
 impl SpecError {
@@ -53,7 +64,13 @@ impl SpecError {
             place,
             field,
             message: message.into(),
+            cause: None,
         }
+    }
+
+    pub(crate) fn with_cause(mut self, cause: Option<SpecCause>) -> Self {
+        self.cause = cause;
+        self
     }
 }
 

@@ -41,10 +41,10 @@ mod wire;
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
-pub use contents::{NO_LINES, items_of};
+pub use contents::items_of;
 pub use document::{Document, parse_file};
 pub use draft::{Draft, Submission, Wanted};
-pub use error::{Place, SpecError};
+pub use error::{Place, SpecCause, SpecError};
 pub use expand::{
     InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json, working_directory,
 };

@@ -257,7 +257,7 @@ pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Corrupt> {
-    unpack_renewed(key, value)
+    unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt)
 }
 
 /// Reads the value of [`crate::meta_key`].

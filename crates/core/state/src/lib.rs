@@ -14,6 +14,7 @@ mod change;
 mod codec;
 mod command;
 mod decide;
+mod failed_attempt;
 mod fit;
 mod history;
 mod invariant;
@@ -57,6 +58,7 @@ pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
     answered, decide, is_restorable, propose, reaches_node, restore,
 };
+pub use failed_attempt::FailedAttempt;
 pub use fit::{NodeMisfit, has_image, infeasible_reason, lacks, lacks_attached};
 pub use history::{HistoryRecord, RemovedEvents};
 pub use job::Job;

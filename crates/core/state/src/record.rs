@@ -299,6 +299,9 @@ pub struct EventRecord {
     pub reason: Option<Reason>,
     /// For people.
     pub message: String,
+    /// The attempt that failed, if the event reports one.
+    #[serde(default, with = "prism_types::named::only")]
+    pub attempt: Option<crate::FailedAttempt>,
     /// In which namespace, if it belongs to one. Unknown of events that an older version wrote.
     #[serde(default)]
     pub namespace: Option<Name>,

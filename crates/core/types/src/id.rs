@@ -210,6 +210,14 @@ impl RunId {
         Self::new(format!("e.{id}.{exec}"))
     }
 
+    /// Names the run in messages. An exec is named by the ID that its caller knows.
+    pub fn label(&self) -> String {
+        match self.0.strip_prefix("e.").and_then(|id| id.split_once('.')) {
+            Some((_, exec)) => format!("exec {exec}"),
+            None => format!("run {self}"),
+        }
+    }
+
     /// The task this run is an attempt of, if it is one.
     pub fn as_task(&self) -> Option<TaskRef> {
         let mut parts = self.0.strip_prefix("t.")?.split('.');
@@ -261,6 +269,12 @@ mod tests {
         for text in ["", "..", "a/b", "A", "a\0", ".hidden"] {
             assert!(RunId::new(text).is_err(), "{text:?}");
         }
+    }
+
+    #[test]
+    fn the_label_of_an_exec_omits_its_sandbox() {
+        let run = RunId::exec(SandboxId::default(), "7").unwrap();
+        assert_eq!(run.label(), "exec 7");
     }
 
     #[test]

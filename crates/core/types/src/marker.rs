@@ -98,12 +98,6 @@ markers! {
     ProgramNotFound = "program not found: ",
     /// Precedes a host path that a worker could not mount. Frozen; see [`reword_mount_failure`].
     MountSource = "show ",
-    /// Precedes the time of the next attempt.
-    RetryDue = "; will retry" | "; tried again",
-    /// Part of a node explanation that counts recent failures.
-    RecentTrouble = "last hour",
-    /// A node could not open an image file.
-    ImageUnreadable = "cannot open it",
 }
 
 impl MessageMarker {

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod bucket;
+mod error;
 mod files;
 mod images;
 mod registry;
@@ -12,6 +13,7 @@ mod store;
 mod trees;
 
 pub use bucket::Bucket;
+pub use error::DigestMismatch;
 pub use files::{entries, private_dir, replace, sha256_of};
 pub use images::{IMAGES_SCOPE, ImageCache, Progress};
 pub use prism_http::roots_pem;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use prism_spec::{BATCH_BYTES, Piece, is_digest};
 
+use crate::DigestMismatch;
 use crate::files::{entries, invalid, link, lock, private_dir, sha256_of, unused_for};
 
 /// So long what nobody needs is kept, for the next submission.
@@ -146,9 +147,8 @@ impl Scope {
             if piece.offset + piece.length == piece.size {
                 if sha256_of(&file)?.0 != *sha256 {
                     fs::remove_file(&path)?;
-                    return Err(invalid(format!(
-                        "the data received for sha256:{sha256} does not match that digest"
-                    )));
+                    let mismatch = DigestMismatch(sha256.clone());
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, mismatch));
                 }
                 whole.insert(sha256, path);
             }

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod post;
+mod status;
 
 use std::io::{self, Read};
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 
 pub use post::{Destination, Posted};
+pub use status::error_status;
 
 /// An answer whose body is yet to be read.
 pub type Response = ureq::http::Response<Body>;
@@ -130,9 +132,10 @@ pub fn success(response: Response) -> io::Result<Response> {
         .collect();
     Err(io::Error::new(
         kind,
-        format!("the server returned {status}: {said}")
-            .trim_end_matches([':', ' '])
-            .to_owned(),
+        status::StatusError {
+            status,
+            detail: said,
+        },
     ))
 }
 

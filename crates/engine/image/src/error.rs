@@ -178,6 +178,14 @@ pub enum ImageError {
     /// No image by that name.
     #[error("there is no image \"{0}\" on this node; load it first")]
     NotFound(String),
+    /// The archive or layout, or a file in the layout, cannot be opened.
+    #[error("{file}: cannot open it: {error}; nothing was loaded")]
+    Unreadable {
+        /// The archive or directory, and the document in it.
+        file: String,
+        /// The system error.
+        error: io::Error,
+    },
     /// The archive or layout holds no usable image.
     #[error("{file}: {why}; nothing was loaded")]
     Layout {

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prism_sys::beneath::{open_beneath, reopen};
-use prism_types::MessageMarker;
 use rustix::fs::{FileType, Mode, OFlags};
 
 use super::error::{ArchiveError, ImageError, Refusal};
@@ -55,14 +54,14 @@ impl Source {
     ) -> Result<Self, ImageError> {
         let label = path.display().to_string();
         let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-            .map_err(|error| ImageError::layout(&label, cannot_open(error)))?;
+            .map_err(|error| cannot_open(&label, error))?;
         let stat = rustix::fs::fstat(&handle)
             .map_err(|error| ImageError::layout(&label, format!("cannot stat it: {error}")))?;
         let content = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Directory => Content::Directory(handle),
             FileType::RegularFile => {
-                let file = reopen(&handle, OFlags::RDONLY)
-                    .map_err(|error| ImageError::layout(&label, cannot_open(error)))?;
+                let file =
+                    reopen(&handle, OFlags::RDONLY).map_err(|error| cannot_open(&label, error))?;
                 archive(file, limits, spool, &label)?
             }
             _ => return Err(ImageError::layout(label, "neither a file nor a directory")),
@@ -99,7 +98,11 @@ impl Source {
     }
 
     pub(crate) fn wrong(&self, name: &str, why: impl Into<String>) -> ImageError {
-        ImageError::layout(format!("{}: {}", self.label, name.escape_debug()), why)
+        ImageError::layout(self.label_of(name), why)
+    }
+
+    fn label_of(&self, name: &str) -> String {
+        format!("{}: {}", self.label, name.escape_debug())
     }
 
     fn file(&self, root: &OwnedFd, name: &str) -> Result<Option<Slice>, ImageError> {
@@ -108,7 +111,7 @@ impl Source {
             Ok(handle) => handle,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                return Err(self.wrong(name, cannot_open(error)));
+                return Err(cannot_open(&self.label_of(name), error));
             }
         };
         let stat = rustix::fs::fstat(&handle)
@@ -117,14 +120,17 @@ impl Source {
             return Err(self.wrong(name, "not a regular file (links are not followed)"));
         }
         let file = reopen(&handle, OFlags::RDONLY)
-            .map_err(|error| self.wrong(name, cannot_open(error)))?;
+            .map_err(|error| cannot_open(&self.label_of(name), error))?;
         let size = u64::try_from(stat.st_size).unwrap_or_default();
         Ok(Some(Slice::new(Arc::new(file), 0, size)))
     }
 }
 
-fn cannot_open(error: impl std::fmt::Display) -> String {
-    format!("{}: {error}", MessageMarker::ImageUnreadable)
+fn cannot_open(file: &str, error: impl Into<std::io::Error>) -> ImageError {
+    ImageError::Unreadable {
+        file: file.to_owned(),
+        error: error.into(),
+    }
 }
 
 fn find(

@@ -93,9 +93,12 @@ pub(crate) async fn reach(
     let reached = tokio::time::timeout(PATIENCE, reached).await.map_err(late);
     reached.and_then(|done| done).map_err(|why| {
         if verdict(&why) {
-            let told = prism_pki::verdict(&why).map(ToString::to_string);
-            let why = told.unwrap_or_else(|| why.to_string());
-            MemberError::NotTrusted { address, why }
+            let cause = prism_pki::verdict(&why);
+            MemberError::NotTrusted {
+                address,
+                why: cause.map_or_else(|| why.to_string(), ToString::to_string),
+                has_unknown_root: matches!(cause, Some(prism_pki::NotTrusted::Stranger)),
+            }
         } else if is_alert(&why, AlertDescription::NoApplicationProtocol) {
             MemberError::OtherProtocol { address }
         } else {
@@ -363,7 +366,11 @@ pub(crate) fn dial<'a>(
             Some((leaf, rest)) => Peer::of(leaf, rest).map_err(|why| why.to_string()),
             None => Err("it presented no certificate".to_owned()),
         };
-        let peer = peer.map_err(|why| MemberError::NotTrusted { address, why })?;
+        let peer = peer.map_err(|why| MemberError::NotTrusted {
+            address,
+            why,
+            has_unknown_root: false,
+        })?;
         Ok(Dialled {
             stream,
             peer,

@@ -24,6 +24,8 @@ pub enum MemberError {
         address: SocketAddr,
         /// Why.
         why: String,
+        /// Whether its certificate chains to none of the trusted root CAs.
+        has_unknown_root: bool,
     },
     /// A server of the cluster, which has proven that it is one, keeps this node out.
     #[error(
@@ -63,4 +65,17 @@ pub enum MemberError {
     /// What is kept of this node cannot be read or written.
     #[error("cannot read or write this node's identity: {0}")]
     Kept(io::Error),
+}
+
+impl MemberError {
+    /// Whether the peer's certificate chains to none of the trusted root CAs.
+    pub fn has_unknown_root(&self) -> bool {
+        matches!(
+            self,
+            Self::NotTrusted {
+                has_unknown_root: true,
+                ..
+            }
+        )
+    }
 }

@@ -162,6 +162,16 @@ impl std::fmt::Display for NodeError {
 
 impl std::error::Error for NodeError {}
 
+/// Appends the `--data-dir` flag to a piece of advice.
+macro_rules! data_dir {
+    ($advice:literal, $recovery:expr) => {
+        match $recovery {
+            true => concat!($advice, ": --data-dir DIR of a server"),
+            false => concat!($advice, ": --data-dir DIR"),
+        }
+    };
+}
+
 impl NodeError {
     /// The code of the page about it.
     pub fn code(&self) -> &'static str {
@@ -216,9 +226,18 @@ impl NodeError {
 
     /// The command to run next.
     pub fn next(&self) -> &'static str {
+        self.advice(false)
+    }
+
+    /// The command to run next after a failed recovery, which needs a server's data directory.
+    pub fn next_for_recovery(&self) -> &'static str {
+        self.advice(true)
+    }
+
+    fn advice(&self, recovery: bool) -> &'static str {
         match self {
             Self::Directory(..) | Self::Worker(WorkerError::Directory(..)) => {
-                "choose a directory that this user can write to: --data-dir DIR"
+                data_dir!("choose a directory that this user can write to", recovery)
             }
             Self::Newer(_) | Self::Store(OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
@@ -227,11 +246,14 @@ impl NodeError {
                 "check that the disk is mounted, is writable by this user and has free space"
             }
             Self::Store(OpenError::Locked { .. }) | Self::InUse(..) => {
-                "run prismctl info, or use another directory: --data-dir DIR"
+                data_dir!("run prismctl info, or use another directory", recovery)
             }
             Self::TakenOut(_) | Self::Control(ControlError::TakenOut(_)) => JOIN_ANEW,
             Self::Store(_) | Self::Control(_) | Self::Worker(WorkerError::Damaged(_)) => {
-                "restore the data directory, or start with an empty one: --data-dir DIR"
+                data_dir!(
+                    "restore the data directory, or start with an empty one",
+                    recovery
+                )
             }
             Self::Listen(_, e) => other_address(e),
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
@@ -254,7 +276,9 @@ impl NodeError {
             Self::Etcd(_) | Self::NoLead { .. } => {
                 "check etcd with `etcdctl endpoint health`, then restart prismd"
             }
-            Self::OtherStore(_) => "use the original --store, or another directory: --data-dir DIR",
+            Self::OtherStore(_) => {
+                data_dir!("use the original --store, or another directory", recovery)
+            }
             Self::TlsFiles(_) => "check that --tls-cert and --tls-key are matching PEM files",
             Self::Vault(_) => "check the --vault-* flags: prismd --help",
             Self::Member(MemberError::Refused(why)) if why.reason == Reason::Issuer => {
@@ -263,7 +287,7 @@ impl NodeError {
             Self::Strict(..) => "start that server first, or omit --strict-join",
             Self::Advertise(_) => "set an address that other nodes can reach: --advertise ADDRESS",
             Self::Member(MemberError::Kept(_)) | Self::Foreign(_) => {
-                "use another directory: --data-dir DIR"
+                data_dir!("use another directory", recovery)
             }
             Self::Member(MemberError::Unreachable { .. })
             | Self::NoServer

@@ -338,7 +338,7 @@ async fn keep_session(
                 if std::mem::replace(&mut told, why.to_string()) != told {
                     note_session(&dialer.data, Some(&told));
                     tracing::warn!(%why, "no session with a server; running work continues; will retry");
-                    if told.contains(&prism_pki::NotTrusted::Stranger.to_string()) {
+                    if matches!(&why, NodeError::Member(e) if e.has_unknown_root()) {
                         tracing::warn!(
                             "if the root CA was rotated while this node was offline, start it with a new --token-file"
                         );

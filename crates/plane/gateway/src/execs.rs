@@ -22,6 +22,8 @@ use crate::sandboxes::{Place, place};
 use crate::stream::{self, Gone, Sink};
 use crate::{answer, list, output};
 
+mod legacy;
+
 /// Bytes of output in one event: escaped they stay below 64 KiB, the longest line of Go's scanner.
 pub(crate) const CHUNK: usize = 10 << 10;
 /// Longest time that a node holds an empty answer back.
@@ -191,12 +193,6 @@ async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_pr
     let place = crate::sandboxes::place_of(app, sandbox, true).await?;
     let info = place.node.exec_info(sandbox, exec, None).await?;
     Ok((place, info))
-}
-
-/// The node's name for an exec means nothing to its caller.
-fn renamed(mut why: NodeError, sandbox: SandboxId) -> NodeError {
-    why.message = why.message.replace(&format!("run e.{sandbox}."), "exec ");
-    why
 }
 
 /// `POST /sandboxes/{id}/exec`
@@ -512,7 +508,7 @@ pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> Answered<R
         .node
         .exec_input(place.id, exec, api_request.body.clone(), eof)
         .await
-        .map_err(|why| renamed(why, place.id))?;
+        .map_err(|why| legacy::with_exec_label(why, place.id))?;
     Ok(answer::nothing())
 }
 
@@ -559,7 +555,7 @@ pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> Answered
             .node
             .exec_signal(place.id, exec, number)
             .await
-            .map_err(|why| renamed(why, place.id))
+            .map_err(|why| legacy::with_exec_label(why, place.id))
     };
     app.on_node(api_request, Subject::Sandbox(place.id), work)
         .await?;
@@ -602,7 +598,7 @@ pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> Answered
         .node
         .exec_resize(place.id, exec, rows, columns)
         .await
-        .map_err(|why| renamed(why, place.id))?;
+        .map_err(|why| legacy::with_exec_label(why, place.id))?;
     Ok(answer::nothing())
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{CandidateView, ExplainView};
+use prism_api::{CandidateView, ExplainView, RECENT_TROUBLE};
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_scheduler::{Explanation, Verdict};
 use prism_state::{Job, RemovedRecord, State, Visibility};
@@ -180,11 +180,7 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
     }
     // `job retry` has set the failures back.
     if task.failures > 0 || task.attempt > 1 + task.losses {
-        let last = history::last_failure(app, job, task).await?;
-        parts.extend(last.map(|said| match task.state {
-            TaskState::Retrying => said,
-            _ => history::without_retry(&said).to_owned(),
-        }));
+        parts.extend(history::last_failure(app, job, task).await?);
     }
     let parts = parts.into_iter().map(|part| format!("; {part}"));
     Ok(parts.collect())
@@ -307,8 +303,8 @@ fn last_lines(text: &str) -> Vec<&str> {
     last
 }
 
-/// What happened on a node that speaks against it.
-async fn lately(app: &App, id: NodeId) -> Answered<String> {
+/// Describes a node's outages and task failures in the last hour.
+async fn recent_trouble(app: &App, id: NodeId) -> Answered<Vec<String>> {
     let since = now().0.saturating_sub(HOUR.0);
     let gone = |event: &prism_state::EventRecord| {
         let is_gone = &*event.kind == "node.offline" && event.at.0 >= since;
@@ -332,28 +328,19 @@ async fn lately(app: &App, id: NodeId) -> Answered<String> {
             ended
         })
         .await;
-    let mut text = String::new();
-    if app
-        .control
-        .read(|s| s.node(id).is_some_and(prism_state::Node::is_failing))
-        .await
-    {
-        text.push_str(&format!("; {}", crate::nodes::FAILING));
-    }
+    let mut trouble = Vec::new();
     if gone > 0 {
-        text.push_str(&format!(
-            "; the node went offline {gone} times in the {last_hour}",
-            last_hour = MessageMarker::RecentTrouble
+        trouble.push(format!(
+            "the node went offline {gone} times in the last hour"
         ));
     }
     if ended.failed > 0 {
         let (failed, completed) = (ended.failed, ended.completed);
-        text.push_str(&format!(
-            "; in the {last_hour}, {failed} tasks failed on this node and {completed} completed",
-            last_hour = MessageMarker::RecentTrouble
+        trouble.push(format!(
+            "in the last hour, {failed} tasks failed on this node and {completed} completed"
         ));
     }
-    Ok(text)
+    Ok(trouble)
 }
 
 async fn node(app: &App, text: &str, mut view: ExplainView) -> Answered<ExplainView> {
@@ -369,10 +356,18 @@ async fn node(app: &App, text: &str, mut view: ExplainView) -> Answered<ExplainV
     } else {
         health.reasons.join("; ")
     };
-    view.summary.push_str(&lately(app, health.id).await?);
+    let id = health.id;
+    let is_failing = |s: &State| s.node(id).is_some_and(prism_state::Node::is_failing);
+    if app.control.read(is_failing).await {
+        view.summary += &format!("; {}", crate::nodes::FAILING);
+    }
+    let trouble = recent_trouble(app, id).await?;
+    view.summary
+        .extend(trouble.iter().map(|part| format!("; {part}")));
     if health.state == NodeState::Offline {
         view.advice = "restart prismd on the node".to_owned();
     }
     view.details = serde_json::to_value(&health).unwrap_or(Value::Null);
+    view.details[RECENT_TROUBLE] = json!(trouble);
     Ok(view)
 }

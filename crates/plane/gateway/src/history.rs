@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key, events_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{JobId, JobState, MessageMarker, NodeId, Reason, TaskRef, TaskState};
+use prism_types::{JobId, JobState, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_error::Answered;
 use crate::app::App;
@@ -83,10 +83,7 @@ pub(crate) async fn failure(app: &App, job: JobId) -> Answered<Option<String>> {
         )));
     }
     if let Some(said) = last_failure(app, job, &task).await? {
-        return Ok(Some(match task.state {
-            TaskState::Cancelled => format!("{named}, {}", without_retry(&said)),
-            _ => format!("{named}, {said}"),
-        }));
+        return Ok(Some(format!("{named}, {said}")));
     }
     // The result of one that is over is kept for as long as the job.
     let Some(row) = tasks::rows(app, job, index, 1).await.pop() else {
@@ -111,18 +108,18 @@ pub(crate) async fn last_failure(
     let (index, attempt) = (task.index, task.attempt.saturating_sub(u32::from(went_on)));
     let of_task =
         |event: &EventRecord| event.subject == Subject::Task(job, index) && event.reason.is_some();
-    let said = newest(app, 1, of_task)
-        .await?
-        .pop()
-        .map(|event| event.message);
+    let event = newest(app, 1, of_task).await?.pop();
     // A job tells of its first failures only, so the newest event may be that of an earlier attempt.
-    let is_last = |said: &String| said.starts_with(&format!("attempt {attempt}:"));
-    if task.state == TaskState::Failed || said.as_ref().is_some_and(is_last) {
-        return Ok(said.filter(is_last).map(|said| with_due_time(&said, task)));
+    let is_last =
+        |event: &EventRecord| event.attempt.is_some_and(|failed| failed.number == attempt);
+    if task.state == TaskState::Failed || event.as_ref().is_some_and(is_last) {
+        return Ok(event
+            .filter(is_last)
+            .map(|event| with_due_time(&event, task)));
     }
     // Else the last one may have been interrupted.
-    if task.failures == 0 || task.failures != attempt && said.is_some() {
-        return Ok(said.map(|said| without_retry(&said).to_owned()));
+    if task.failures == 0 || task.failures != attempt && event.is_some() {
+        return Ok(event.map(|event| event.message_without_retry().to_owned()));
     }
     let why = task
         .reason
@@ -147,21 +144,12 @@ pub(crate) async fn last_failure(
 }
 
 /// The event of a failure has the wait as it was then.
-fn with_due_time(said: &str, task: &TaskView) -> String {
-    let Some(due) = task.due.filter(|_| task.state == TaskState::Retrying) else {
-        return without_retry(said).to_owned();
-    };
-    format!(
-        "{}{retry} at {}",
-        without_retry(said),
-        due.utc(),
-        retry = MessageMarker::RetryDue
-    )
-}
-
-/// The event of a failure without when the next try was due.
-pub(crate) fn without_retry(said: &str) -> &str {
-    MessageMarker::RetryDue.before(said).unwrap_or(said)
+fn with_due_time(event: &EventRecord, task: &TaskView) -> String {
+    let failure = event.message_without_retry();
+    match task.due.filter(|_| task.state == TaskState::Retrying) {
+        Some(due) => format!("{failure}; will retry at {}", due.utc()),
+        None => failure.to_owned(),
+    }
 }
 
 /// Tasks that are over, by where they ended.

@@ -10,7 +10,7 @@ use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
 use prism_protocol::NodeRpc;
 use prism_state::{NodeRecord, Subject};
-use prism_types::{MessageMarker, Outcome, Reason};
+use prism_types::{FailureCause, Outcome, Reason};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -99,7 +99,7 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
 fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
     let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
     let (first, mut refusal) = failed.into_iter().next()?;
-    let is_unread = MessageMarker::ImageUnreadable.is_in(&refusal.rejection.message);
+    let is_unread = refusal.rejection.cause == Some(FailureCause::ImageUnreadable);
     if done.is_empty() {
         // Who asks may have the file, on another machine or in another container.
         if is_unread {
@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn a_load_that_some_nodes_refuse_names_both_kinds() {
-        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded");
+        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded")
+            .with_cause(FailureCause::ImageUnreadable);
         let told = not_everywhere(&["s1".into()], vec![("w1".into(), missing)]).unwrap();
         let said = told.rejection.message;
         assert!(said.contains("loaded on s1, but not on w1"), "{said}");
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_file_that_no_node_has_is_said_to_be_looked_for_on_the_nodes() {
-        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded");
+        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded")
+            .with_cause(FailureCause::ImageUnreadable);
         let told = not_everywhere(&[], vec![("s1".into(), missing)]).unwrap();
         let said = told.rejection.message;
         assert!(said.contains("docker cp); s1 reported: /x.tar"), "{said}");

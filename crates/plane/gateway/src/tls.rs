@@ -24,7 +24,7 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// The type of a record that begins a handshake.
 const RECORD: u8 = 22;
 /// What is sent to whoever speaks HTTP without TLS.
-const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
+const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-prism-tls-required: 1\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
 
 /// A connection whose other end is known as far as it has shown itself.
 pub(crate) struct TlsConnection {

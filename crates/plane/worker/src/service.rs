@@ -12,7 +12,7 @@ use prism_protocol::{
     LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
 use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError};
-use prism_types::{Millis, Reason, Rejection, RunId, SandboxId};
+use prism_types::{FailureCause, Millis, Reason, Rejection, RunId, SandboxId};
 
 use crate::launch;
 use crate::sandboxes::{ExecRecord, Phase};
@@ -51,6 +51,9 @@ pub(crate) fn rejection(e: RuntimeError) -> NodeError {
         RuntimeError::Unsupported(_) => (Reason::Unsupported, false),
         RuntimeError::Unavailable(_) => (Reason::Internal, true),
         RuntimeError::Busy(_) => (Reason::WrongState, true),
+        RuntimeError::ImageUnreadable(why) => {
+            return Rejection::new(Reason::Invalid, why).with_cause(FailureCause::ImageUnreadable);
+        }
     };
     Rejection {
         retryable,

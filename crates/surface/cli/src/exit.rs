@@ -4,6 +4,7 @@ use std::fmt;
 use std::io;
 
 use prism_local::{LocalError, LocalErrorKind};
+use prism_spec::{SpecCause, SpecError};
 use prism_types::{FailureCause, Fault, Reason};
 
 use crate::output::text;
@@ -54,6 +55,7 @@ pub struct Failure {
     code: &'static str,
     reason: Option<Reason>,
     cause: Option<FailureCause>,
+    spec_cause: Option<SpecCause>,
     request: Option<String>,
     quiet: bool,
 }
@@ -71,6 +73,7 @@ impl Failure {
             code: fault.as_code(),
             reason: None,
             cause: None,
+            spec_cause: None,
             request: None,
             quiet: false,
         }
@@ -184,6 +187,18 @@ impl Failure {
         self.cause == Some(cause)
     }
 
+    /// Sets the cause that was found while reading a job.
+    #[must_use]
+    pub const fn with_spec_cause(mut self, cause: Option<SpecCause>) -> Self {
+        self.spec_cause = cause;
+        self
+    }
+
+    /// Whether reading a job failed with this cause.
+    pub fn has_spec_cause(&self, cause: SpecCause) -> bool {
+        self.spec_cause == Some(cause)
+    }
+
     /// What failed and why.
     pub fn message(&self) -> &str {
         &self.message
@@ -259,6 +274,12 @@ impl From<LocalError> for Failure {
             failure = failure.code(code);
         }
         failure.or_next(e.next)
+    }
+}
+
+impl From<SpecError> for Failure {
+    fn from(e: SpecError) -> Self {
+        Self::invalid(e.to_string()).with_spec_cause(e.cause)
     }
 }
 

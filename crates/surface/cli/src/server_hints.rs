@@ -117,7 +117,7 @@ pub fn how_to_start_again(address: &str) -> String {
     }
     let has_own = server_data().is_some_and(|data| data.exists());
     let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
-    let why = match start.contains("systemctl") {
+    let why = match has_service() {
         true => "; if it does not start, run `prismctl doctor`",
         false => "",
     };

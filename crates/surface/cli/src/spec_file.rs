@@ -6,7 +6,7 @@ use std::io::Read;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use prism_spec::{Document, Submission, Wanted, limits, parse_file};
+use prism_spec::{Document, SpecError, Submission, Wanted, limits, parse_file};
 use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
@@ -73,7 +73,7 @@ fn meant(path: &Path) -> String {
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
     resolve(document, (&directory, &directory), Some(path)).map_err(|e| match e {
-        Unresolved::Spec(e) => Failure::invalid(e),
+        Unresolved::Spec(e) => Failure::from(e),
         Unresolved::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })
 }
@@ -86,7 +86,8 @@ pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, 
     let document = parse("command line", json.to_string().as_bytes())?;
     // Who types a folder means the one that is seen from here, wherever the script lies.
     resolve(document, (directory, Path::new(".")), None).map_err(|e| match e {
-        Unresolved::Spec(e) | Unresolved::File(e) => Failure::invalid(e),
+        Unresolved::Spec(e) => Failure::from(e),
+        Unresolved::File(why) => Failure::invalid(why),
     })
 }
 
@@ -98,13 +99,12 @@ pub fn place(submission: &mut Submission, namespace: Option<&Name>) {
 }
 
 enum Unresolved {
-    Spec(String),
+    Spec(SpecError),
     File(String),
 }
 
 fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
-    parse_file(name, bytes)
-        .map_err(|e| Failure::invalid(e.to_string()).or_next(of_shell(name, bytes)))
+    parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(of_shell(name, bytes)))
 }
 
 /// What to do with a text that is no job file at all: it is commands, most likely.
@@ -165,9 +165,7 @@ fn resolve(
         times.insert(wanted.path.clone(), changed);
         contents.insert(wanted.path, read);
     }
-    let mut submission = document
-        .resolve(contents)
-        .map_err(|e| Unresolved::Spec(e.to_string()))?;
+    let mut submission = document.resolve(contents).map_err(Unresolved::Spec)?;
     volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
     crate::project::read(&mut submission, directory, &large, own_file).map_err(Unresolved::File)?;
     let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;

@@ -1,7 +1,7 @@
 //! Derives typed causes from the messages of servers that predate the `cause` field. The phrases
 //! here are what those releases send, so they must never be reworded.
 
-use prism_api::{ErrorBody, ExplainView};
+use prism_api::{ErrorBody, ExplainView, RECENT_TROUBLE};
 use prism_types::FailureCause;
 
 const CANDIDATE_PREFIXES: &[(&str, FailureCause)] = &[
@@ -14,14 +14,30 @@ const CANDIDATE_PREFIXES: &[(&str, FailureCause)] = &[
     ("does not allow ", FailureCause::NodePolicy),
 ];
 
-/// Fills in the causes that an older server omits from an explanation.
+/// Fills in the causes, and a node's recent trouble, that an older server omits from an explanation.
 pub fn with_candidate_causes(mut view: ExplainView) -> ExplainView {
     for node in &mut view.candidates {
         node.cause = node
             .cause
             .or_else(|| candidate_cause(node.reason.as_deref()?));
     }
+    if view.kind == "node"
+        && let Some(details) = view.details.as_object_mut()
+    {
+        let trouble = view
+            .summary
+            .split("; ")
+            .filter(|part| part.contains("last hour"));
+        details
+            .entry(RECENT_TROUBLE)
+            .or_insert_with(|| trouble.collect());
+    }
     view
+}
+
+/// Whether `body` is an older server's response to clear text on its TLS port.
+pub(crate) fn is_tls_hint(body: &[u8]) -> bool {
+    body.starts_with(b"this port speaks TLS")
 }
 
 /// Fills in the cause that an older server omits from an error.
@@ -51,6 +67,8 @@ fn error_cause(message: &str) -> Option<FailureCause> {
         })
     } else if has("differs from the sweep in its project") {
         Some(FailureCause::ProjectChanged)
+    } else if message.starts_with("what came for sha256:") {
+        Some(FailureCause::DigestMismatch)
     } else {
         None
     }
@@ -59,6 +77,22 @@ fn error_cause(message: &str) -> Option<FailureCause> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_released_node_explanation_gains_its_recent_trouble() {
+        let released = serde_json::json!({
+            "subject": "vm",
+            "kind": "node",
+            "status": "HEALTHY",
+            "summary": "it takes work; it was gone 2 times in the last hour",
+            "advice": "",
+            "candidates": [],
+            "details": {},
+        });
+        let view = with_candidate_causes(serde_json::from_value(released).unwrap());
+        let expected = serde_json::json!(["it was gone 2 times in the last hour"]);
+        assert_eq!(view.details[RECENT_TROUBLE], expected);
+    }
 
     #[test]
     fn a_released_error_body_gains_its_cause() {

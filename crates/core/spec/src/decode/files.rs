@@ -100,7 +100,8 @@ pub(super) fn path_of(c: &Cursor<'_>) -> Result<String, SpecError> {
         true => "; use `volumes` to mount paths outside this directory",
         false => "",
     };
-    paths::clean(text).map_err(|m| c.error(m + more))
+    let cause = (text == "/dev/stdin").then_some(crate::SpecCause::StdinPath);
+    paths::clean(text).map_err(|m| c.error(m + more).with_cause(cause))
 }
 
 fn content(c: &Cursor<'_>) -> Result<Option<Vec<u8>>, SpecError> {

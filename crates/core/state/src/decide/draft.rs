@@ -94,9 +94,17 @@ impl<'a> Draft<'a> {
             subject,
             reason,
             message,
+            attempt: None,
             namespace: None,
             audit: None,
         });
+    }
+
+    /// Records which attempt the newest event reports.
+    pub fn set_event_attempt(&mut self, attempt: crate::FailedAttempt) {
+        if let Some(event) = self.events.last_mut() {
+            event.attempt = Some(attempt);
+        }
     }
 
     /// An event of a namespace whose subject may be forgotten already.
@@ -128,6 +136,7 @@ impl<'a> Draft<'a> {
             subject,
             reason: None,
             message: format!("by {who:?} from {}", origin.from),
+            attempt: None,
             namespace,
             audit: Some(Box::new(Audit {
                 origin: origin.clone(),

@@ -8,7 +8,7 @@ use prism_types::{
 
 use super::draft::Draft;
 use super::single::{self, Known};
-use crate::{Cell, Reply, ResultRecord, Subject, backoff};
+use crate::{Cell, FailedAttempt, Reply, ResultRecord, Subject, backoff};
 
 /// Events about failing tasks that one job may cause.
 const FAILURE_EVENTS_MAX: u32 = 100;
@@ -178,8 +178,7 @@ pub(super) fn failed(
     let index = record.index;
     if failures > spec.retries {
         end(d, id, cell, record, TaskState::Failed, Some(why));
-        let message = format!("attempt {}: {detail}; no retries left", cell.attempt);
-        return failure_event(d, id, index, "task.failed", why, message);
+        return failure_event(d, id, index, cell, why, &detail, None);
     }
     let wait = backoff::wait(
         &spec.backoff,
@@ -189,12 +188,7 @@ pub(super) fn failed(
         cell.attempt,
     );
     job.set(index, cell.retrying(why, now.after(wait)));
-    let message = format!(
-        "attempt {}: {detail}{retry} in {wait}",
-        cell.attempt,
-        retry = MessageMarker::RetryDue
-    );
-    failure_event(d, id, index, "task.retrying", why, message);
+    failure_event(d, id, index, cell, why, &detail, Some(wait));
 }
 
 /// Ends a task and keeps its one result.
@@ -257,16 +251,26 @@ fn failure_event(
     d: &mut Draft<'_>,
     id: JobId,
     index: u32,
-    kind: &str,
+    cell: Cell,
     reason: Reason,
-    message: String,
+    detail: &str,
+    retry_in: Option<Millis>,
 ) {
     let Some(job) = d.job(id) else { return };
     if job.record().failure_events >= FAILURE_EVENTS_MAX {
         return;
     }
     job.record_mut().failure_events += 1;
+    let failure = format!("attempt {}: {detail}", cell.attempt);
+    let (kind, message) = match retry_in {
+        Some(wait) => ("task.retrying", format!("{failure}; will retry in {wait}")),
+        None => ("task.failed", format!("{failure}; no retries left")),
+    };
     d.event(kind, Subject::Task(id, index), Some(reason), message);
+    d.set_event_attempt(FailedAttempt {
+        number: cell.attempt,
+        retry_offset: retry_in.and(u32::try_from(failure.len()).ok()),
+    });
 }
 
 fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {

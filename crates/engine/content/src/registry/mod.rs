@@ -174,7 +174,7 @@ pub(crate) fn first_of<T>(
             // One on loopback is tried without and with TLS, and answers 400 to the first if it wants the second.
             Err(_)
                 if said.iter().any(|(host, e)| {
-                    *host == repository.host() && !e.to_string().contains(" 400 ")
+                    *host == repository.host() && prism_http::error_status(e) != Some(400)
                 }) => {}
             Err(e) => said.push((repository.host(), e)),
         }

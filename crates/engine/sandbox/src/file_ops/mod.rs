@@ -301,7 +301,11 @@ fn unavailable(what: &str, path: &Path, e: &io::Error) -> RuntimeError {
 
 /// An image's error for whoever asked for it.
 pub fn image_error(e: ImageError) -> RuntimeError {
-    RuntimeError::Invalid(chain(&e))
+    let text = chain(&e);
+    match e {
+        ImageError::Unreadable { .. } => RuntimeError::ImageUnreadable(text),
+        _ => RuntimeError::Invalid(text),
+    }
 }
 
 fn snapshot_error(e: SnapshotError) -> RuntimeError {

@@ -192,10 +192,9 @@ impl Supervisor {
             Question::Signal(id, signal) => self.signal(&id, signal),
             Question::Resize(id, rows, columns) => {
                 let run = self.live(&id)?;
-                let terminal = run
-                    .terminal
-                    .as_ref()
-                    .ok_or_else(|| RuntimeError::Invalid(format!("run {id} has no terminal")))?;
+                let terminal = run.terminal.as_ref().ok_or_else(|| {
+                    RuntimeError::Invalid(format!("{} has no terminal", id.label()))
+                })?;
                 stdio::resize(terminal.as_fd(), rows, columns)
                     .map_err(|e| RuntimeError::Invalid(format!("resize the terminal: {e}")))?;
                 Ok(Answer::Done)
@@ -228,18 +227,17 @@ impl Supervisor {
         index
             .and_then(|i| self.run(i))
             .filter(|run| run.phase == Phase::Running)
-            .ok_or_else(|| RuntimeError::NotFound(format!("run {id} is not running")))
+            .ok_or_else(|| RuntimeError::NotFound(format!("{} is not running", id.label())))
     }
 
     fn feed(&mut self, id: &RunId, bytes: &[u8], eof: bool) -> Result<Answer, RuntimeError> {
         let index = self.by_id.get(id).copied();
         let (index, run) = index
             .and_then(|i| Some((i, self.run(i)?)))
-            .ok_or_else(|| RuntimeError::NotFound(format!("run {id} is not running")))?;
-        let input = run
-            .input
-            .as_mut()
-            .ok_or_else(|| RuntimeError::Invalid(format!("run {id} has no open standard input")))?;
+            .ok_or_else(|| RuntimeError::NotFound(format!("{} is not running", id.label())))?;
+        let input = run.input.as_mut().ok_or_else(|| {
+            RuntimeError::Invalid(format!("{} has no open standard input", id.label()))
+        })?;
         input.add(bytes, eof)?;
         self.push_input(index);
         Ok(Answer::Done)
@@ -272,7 +270,7 @@ impl Supervisor {
                 "{signal} is not a valid signal"
             )));
         }
-        let missing = || RuntimeError::NotFound(format!("run {id} is not running"));
+        let missing = || RuntimeError::NotFound(format!("{} is not running", id.label()));
         let index = *self.by_id.get(id).ok_or_else(missing)?;
         let run = self.run(index).ok_or_else(missing)?;
         if run.kind == Kind::Sandbox && signal == libc::SIGKILL {
@@ -287,7 +285,7 @@ impl Supervisor {
             return Ok(Answer::Done);
         }
         process::kill(pid, signal)
-            .map_err(|e| RuntimeError::NotFound(format!("signal run {id}: {e}")))?;
+            .map_err(|e| RuntimeError::NotFound(format!("signal {}: {e}", id.label())))?;
         Ok(Answer::Done)
     }
 

@@ -2,8 +2,9 @@
 
 use std::io::{self, ErrorKind};
 
+use prism_content::DigestMismatch;
 use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
-use prism_types::{Reason, Rejection};
+use prism_types::{FailureCause, Reason, Rejection};
 
 use crate::outputs;
 use crate::session::Shared;
@@ -23,7 +24,10 @@ pub(super) fn answer(shared: &Shared, call: DataCall) -> Result<DataAnswer, Node
             _ if e.raw_os_error().is_some() => Reason::Internal,
             _ => Reason::Invalid,
         };
-        Rejection::new(reason, e.to_string())
+        Rejection {
+            cause: DigestMismatch::is_cause_of(&e).then_some(FailureCause::DigestMismatch),
+            ..Rejection::new(reason, e.to_string())
+        }
     })
 }
 

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use prism_api::{ContentsOffer, MissingContent, Op, Page};
 use prism_client::Ask;
 use prism_spec::{IsolationSpec, Manifest, Piece, Submission, VolumeSpec};
+use prism_types::FailureCause;
 use serde_json::Value;
 
 use super::{Progress, add_tree, note, scan};
@@ -113,16 +115,11 @@ async fn send(
     );
     for batch in Piece::batches(missing) {
         let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
-        for Piece {
-            sha256,
-            offset,
-            length,
-            ..
-        } in batch
-        {
+        for piece in &batch {
+            let (offset, length) = (piece.offset, piece.length);
             let at = body.len();
             body.resize(at + length as usize, 0);
-            match files.get(&*sha256) {
+            match files.get(piece.sha256.as_str()) {
                 Some(file) => File::open(Path::new(root).join(&file.path))
                     .and_then(|open| open.read_exact_at(&mut body[at..], offset))
                     .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
@@ -138,22 +135,30 @@ async fn send(
                     .patient(PATIENCE),
             )
             .await;
-        sent.map_err(|e| {
-            match files
-                .iter()
-                .find(|(sha256, _)| e.message().contains(&format!("sha256:{sha256}")))
-            {
-                Some((_, file)) => {
-                    Failure::file(format!("{} changed during the upload", file.path))
-                        .next("submit again, or add the file to .prismignore")
-                }
-                None => e.and("repeat the command to resume the upload"),
-            }
-        })?;
+        sent.map_err(|e| upload_failure(e, root, manifest, &batch))?;
         progress.tell(&format!("uploading {root}"), done, total);
     }
     if total >= 1 << 20 && !server.is_embedded {
         note(&format!("uploaded {} from {root}", human::size(total)));
     }
     Ok(())
+}
+
+/// Names the file that caused a digest mismatch in `batch`, or says how to resume the upload.
+fn upload_failure(failure: Failure, root: &str, manifest: &Manifest, batch: &[Piece]) -> Failure {
+    if failure.has_cause(FailureCause::DigestMismatch) {
+        let files: BTreeMap<_, _> = manifest.files().collect();
+        let changed = batch.iter().find_map(|piece| {
+            let file = files.get(piece.sha256.as_str())?;
+            let is_intact = File::open(Path::new(root).join(&file.path))
+                .and_then(|open| prism_content::sha256_of(open.take(file.size)))
+                .is_ok_and(|(sha256, _)| sha256 == piece.sha256);
+            (!is_intact).then_some(file)
+        });
+        if let Some(file) = changed {
+            return Failure::file(format!("{} changed during the upload", file.path))
+                .next("submit again, or add the file to .prismignore");
+        }
+    }
+    failure.and("repeat the command to resume the upload")
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op};
-use prism_types::{Fault, MessageMarker, Reason, TimeMs};
+use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op, RECENT_TROUBLE};
+use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
 use super::sandbox::node_storage::note_kept_on;
@@ -12,7 +12,7 @@ use crate::exit::{Done, Exit, Failure};
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{Column, Format, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
-use prism_client::Ask;
+use prism_client::{Ask, with_candidate_causes};
 
 /// How often it is looked whether a node is empty.
 const LOOK: Duration = Duration::from_secs(1);
@@ -425,10 +425,9 @@ async fn note_lately(node: &serde_json::Value, server: &Server, out: &Out) -> Op
         .as_str()
         .filter(|_| out.format == crate::output::Format::Table)?;
     let why = server.explain(id).await.ok()?;
-    let lately = why["summary"]
-        .as_str()?
-        .split("; ")
-        .filter(|part| MessageMarker::RecentTrouble.is_in(part));
-    lately.for_each(|part| out.note(part));
+    let view = with_candidate_causes(serde_json::from_value(why).ok()?);
+    for part in view.details[RECENT_TROUBLE].as_array()? {
+        out.note(part.as_str()?);
+    }
     Some(())
 }

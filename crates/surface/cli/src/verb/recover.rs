@@ -66,10 +66,7 @@ fn failure(e: NodeError) -> Failure {
     let failure = Failure::defect(e.to_string()).code(e.code());
     let failure = match &e {
         NodeError::Refused(_) => failure,
-        _ => failure.next(
-            e.next()
-                .replace("--data-dir DIR", "--data-dir DIR of a server"),
-        ),
+        _ => failure.next(e.next_for_recovery()),
     };
     failure.state("nothing was changed")
 }

@@ -107,6 +107,7 @@ impl Client {
                 false,
             );
         }
+        let needs_tls = response.headers().contains_key("x-prism-tls-required");
         let is_invited = response.headers().contains_key("retry-after");
         let body = match Limited::new(response.into_body(), 1 << 20).collect().await {
             Ok(body) => body.to_bytes(),
@@ -124,7 +125,7 @@ impl Client {
                 let body = Box::new(crate::legacy::with_error_cause(body));
                 (ClientError::Api { status, body }, again)
             }
-            Err(_) if body.starts_with(b"this port speaks TLS") => {
+            Err(_) if needs_tls || crate::legacy::is_tls_hint(&body) => {
                 let (address, why) = (
                     self.inner.base.clone(),
                     "use an address that starts with https://".to_owned(),

@@ -26,7 +26,27 @@ pub struct Reach {
     /// What a careful administrator would change there.
     pub cautions: Vec<String>,
     /// What its node on this machine lacks: a service may be allowed less than this shell.
-    lacks: Vec<String>,
+    lacks: Vec<FailedCheck>,
+}
+
+/// A capability check that failed on a node.
+#[derive(Debug)]
+pub struct FailedCheck {
+    /// Stable name of the check, such as `sandbox`.
+    pub name: String,
+    /// What does not work as a result.
+    lost: String,
+}
+
+impl FailedCheck {
+    /// Parses an entry of the API's `facts.sandbox`, whose format is `NAME: DESCRIPTION`.
+    fn parse(entry: &str) -> Option<Self> {
+        let (name, lost) = entry.split_once(": ")?;
+        Some(Self {
+            name: name.to_owned(),
+            lost: lost.to_owned(),
+        })
+    }
 }
 
 /// Every known cluster, and what is wrong with the file if something is.
@@ -122,8 +142,8 @@ fn is_former_server(context: &Context) -> bool {
     crate::dirs::of_servers(false).is_ok_and(is_so)
 }
 
-/// What the nodes of a cluster that are on this machine lack, each beginning with the name of its check.
-pub async fn lacks_here(client: &Client) -> Vec<String> {
+/// The failed checks of a cluster's nodes on this machine.
+pub async fn lacks_here(client: &Client) -> Vec<FailedCheck> {
     let nodes = client.ask(Ask::new(Op::NodeList)).await.unwrap_or_default();
     let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
     let host = rustix::system::uname()
@@ -133,9 +153,18 @@ pub async fn lacks_here(client: &Client) -> Vec<String> {
     let mut lacks = Vec::new();
     for node in nodes {
         if let Some(facts) = node.facts.filter(|facts| facts.hostname == host) {
-            lacks.extend(facts.sandbox);
+            lacks.extend(
+                facts
+                    .sandbox
+                    .iter()
+                    .filter_map(|entry| FailedCheck::parse(entry)),
+            );
             if node.readings.is_some_and(|readings| readings.pressure) {
-                lacks.push(format!("{ROOM}: the node starts no new work while its memory or data disk is nearly full; see: prismctl node top"));
+                let lost = "the node starts no new work while its memory or data disk is nearly full; see: prismctl node top";
+                lacks.push(FailedCheck {
+                    name: ROOM.to_owned(),
+                    lost: lost.to_owned(),
+                });
             }
         }
     }
@@ -180,11 +209,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability
         }
     };
     for context in contexts {
-        for (name, lost) in context
-            .lacks
-            .iter()
-            .filter_map(|lack| lack.split_once(": "))
-        {
+        for FailedCheck { name, lost } in &context.lacks {
             add(
                 "server",
                 format!("on the server of context {}", context.name),

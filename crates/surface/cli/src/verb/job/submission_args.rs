@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prism_spec::{JobSpec, Submission, Work, limits};
+use prism_spec::{JobSpec, SpecCause, Submission, Work, limits};
 use prism_types::{Bytes, MilliCpu, Name, parse_duration};
 use serde_json::{Map, Value, json};
 
@@ -102,15 +102,20 @@ impl WhatArgs {
         out: &Out,
     ) -> Result<Option<Submission>, Failure> {
         let read = self.read(runs_here, out);
+        let names_stdin = self
+            .file
+            .iter()
+            .chain(&self.files)
+            .any(|path| is_stdin_device(path));
         let mut submission = match read {
-            Err(e) if self.allow_empty && e.message().contains(prism_spec::NO_LINES) => {
+            Err(e) if self.allow_empty && e.has_spec_cause(SpecCause::EmptyList) => {
                 out.note("the list is empty; nothing was submitted");
                 return Ok(None);
             }
-            Err(e) if e.message().contains(prism_spec::NO_LINES) => {
+            Err(e) if e.has_spec_cause(SpecCause::EmptyList) => {
                 return Err(e.next("use --allow-empty to accept an empty list"));
             }
-            Err(e) if e.message().contains("/dev/stdin") => {
+            Err(e) if names_stdin || e.has_spec_cause(SpecCause::StdinPath) => {
                 return Err(e.next("to read the list from standard input, use: --map - -- COMMAND"));
             }
             read => read?,
@@ -375,6 +380,10 @@ fn array(text: &str) -> Result<u32, String> {
     })
 }
 
+fn is_stdin_device(path: &Path) -> bool {
+    path == Path::new("/dev/stdin")
+}
+
 /// The lines of a list.
 fn lines(path: &Path) -> Result<Vec<String>, Failure> {
     let fail = |why: String| {
@@ -383,6 +392,7 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
             false => path.display().to_string(),
         };
         Failure::file(format!("cannot read {name}: {why}"))
+            .with_spec_cause(is_stdin_device(path).then_some(SpecCause::StdinPath))
     };
     let most = limits::LINES_BYTES_MAX as u64;
     let read = match path.as_os_str() == "-" {
@@ -402,7 +412,7 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let lines: Vec<String> = prism_spec::items_of(text).map(str::to_owned).collect();
     match lines.is_empty() {
-        true => Err(fail(prism_spec::NO_LINES.to_owned())),
+        true => Err(fail("has no lines".to_owned()).with_spec_cause(Some(SpecCause::EmptyList))),
         false => Ok(lines),
     }
 }

@@ -63,7 +63,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
     let can_run_plain = spec.isolation == IsolationSpec::Sandbox && spec.image == ImageRef::Host;
     if can_run_plain && (target.may_be_gone() || is_own()) {
         let lacks = crate::verb::doctor::lacks_here(server.client()).await;
-        if lacks.iter().any(|lack| lack.starts_with("sandbox: ")) && is_alone(server).await {
+        if lacks.iter().any(|check| check.name == "sandbox") && is_alone(server).await {
             out.note("this machine's server cannot create sandboxes; running locally instead");
             return false;
         }

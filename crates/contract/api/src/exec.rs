@@ -1,6 +1,6 @@
 //! API types for execs: commands run inside a sandbox.
 
-use prism_types::{Labels, Reason, TimeMs};
+use prism_types::{Labels, Reason, RunNotes, TimeMs};
 
 use crate::{ErrorBody, Stream};
 
@@ -51,6 +51,9 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason`.
         pub message: Option<String>,
+        /// Conditions that `message` describes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub notes: Option<RunNotes>,
         /// Start time.
         pub started: TimeMs,
         /// Wall time, milliseconds.

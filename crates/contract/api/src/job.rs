@@ -1,6 +1,6 @@
 //! API types for jobs and tasks.
 
-use prism_types::{JobId, JobState, Labels, Reason, TaskState, TimeMs};
+use prism_types::{JobId, JobState, Labels, Reason, RunNotes, TaskState, TimeMs};
 use serde_json::{Map, Value};
 
 words! {
@@ -72,6 +72,9 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason`.
         pub message: Option<String>,
+        /// Conditions that `message` describes; only `ignored_error` is reported for a job.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub notes: Option<RunNotes>,
         /// Submission time.
         pub created: TimeMs,
         /// Time at which the first task was scheduled.
@@ -119,6 +122,9 @@ wire! {
         /// Human-readable explanation of `reason`, or the tail of standard error.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message: Option<String>,
+        /// Conditions that `message` describes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub notes: Option<RunNotes>,
         /// Exit code, if the process exited normally.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub exit_code: Option<i32>,

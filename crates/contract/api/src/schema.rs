@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use prism_types::{
     Bytes, FailureCause, JobId, JobState, Labels, MilliCpu, Name, NodeId, NodeState, Noun, Outcome,
-    Reason, Resources, SandboxId, SandboxState, TaskState, TimeMs, TokenId, Verb,
+    Reason, Resources, RunNote, RunNotes, SandboxId, SandboxState, TaskState, TimeMs, TokenId,
+    Verb,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -157,6 +158,21 @@ impl Described for FailureCause {
 
     fn sample() -> Self {
         Self::NodeTooSmall
+    }
+}
+
+impl Described for RunNotes {
+    fn schema(_: &mut Definitions) -> Value {
+        let names: Vec<String> = RunNote::ALL
+            .iter()
+            .map(|note| format!("`{}`", note.as_str()))
+            .collect();
+        let description = format!("{}; later versions may add values", names.join(", "));
+        json!({"type": "array", "items": {"type": "string", "description": description}})
+    }
+
+    fn sample() -> Self {
+        RunNote::IgnoredError.into()
     }
 }
 

@@ -1,6 +1,6 @@
 //! API types for sweeps. A beam is one trial of a sweep.
 
-use prism_types::{JobId, JobState, Labels, Reason, TimeMs};
+use prism_types::{JobId, JobState, Labels, Reason, RunNotes, TimeMs};
 use serde_json::{Map, Value};
 
 use crate::TaskCounts;
@@ -46,6 +46,9 @@ wire! {
         /// Human-readable explanation of `reason`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message: Option<String>,
+        /// Conditions that `message` describes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub notes: Option<RunNotes>,
         /// Number of the recorded attempt, starting at 1.
         pub attempt: u32,
         /// Node that ran the beam.
@@ -119,6 +122,9 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason`.
         pub message: Option<String>,
+        /// Conditions that `message` describes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub notes: Option<RunNotes>,
     }
 
     /// A sweep in a list.
@@ -198,6 +204,9 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason`.
         pub message: Option<String>,
+        /// Index of the beam that `message` is about.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub message_beam: Option<u32>,
         /// Key-value labels.
         pub labels: Labels,
         /// Submission time.

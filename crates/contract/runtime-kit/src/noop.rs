@@ -48,6 +48,7 @@ fn ended(id: RunId, at: TimeMs) -> [RunEvent; 2] {
         stdout_bytes: 0,
         stderr_bytes: 0,
         detail: String::new(),
+        notes: prism_types::RunNotes::NONE,
     };
     let started = RunEvent::Started {
         id: id.clone(),

@@ -4,16 +4,13 @@ mod error_keywords;
 mod noise_lines;
 mod tool_formats;
 
-use prism_types::{MessageMarker, Reason, signal_text};
-
-/// Before the last line of standard output, where that is added to the last words of standard error.
-const OUTPUT_ENDED: &str = "its output ended with: ";
+use prism_types::{MessageMarker, Reason, RunNote, RunNotes, signal_text};
 
 /// Notes that Prism puts on the line before a program's own output.
-const OWN_NOTES: [MessageMarker; 3] = [
-    MessageMarker::ProcessLimit,
-    MessageMarker::NetworkBlocked,
-    MessageMarker::OutputFiles,
+const OWN_NOTES: [RunNote; 3] = [
+    RunNote::ProcessLimit,
+    RunNote::NetworkBlocked,
+    RunNote::OutputFiles,
 ];
 
 /// The line of a program's last words that names the error. Empty if there is none.
@@ -46,15 +43,20 @@ pub fn find_error_line(text: &str) -> &str {
         .trim_start()
 }
 
-/// That line for people, with what it cannot be read without: the next where it ends with a colon, and what was said last after a
-/// traceback or an error among chatter. Nothing tells whether the program ended with that, or logged it and went on.
-/// Where standard error names no error, how standard output ended is told too.
-pub fn summarize_error(text: &str) -> String {
-    match text.trim_end().rsplit_once('\n') {
-        Some((errors, output)) if output.starts_with(OUTPUT_ENDED) => {
-            format!("{}; {output}", words_of(errors))
-        }
-        _ => words_of(text),
+/// Splits the error tail of a task into the program's errors and the line, if any, that quotes the
+/// end of its standard output.
+pub fn split_tail(tail: &str, notes: RunNotes) -> (&str, Option<&str>) {
+    match tail.trim_end().rsplit_once('\n') {
+        Some((errors, quote)) if notes.has(RunNote::StdoutQuoted) => (errors, Some(quote)),
+        _ => (tail, None),
+    }
+}
+
+/// Like [`summarize_error`], for the error tail of a task whose report has `notes`.
+pub fn summarize_tail(tail: &str, notes: RunNotes) -> String {
+    match split_tail(tail, notes) {
+        (errors, Some(quote)) => format!("{}; {quote}", summarize_error(errors)),
+        (errors, None) => summarize_error(errors),
     }
 }
 
@@ -97,15 +99,18 @@ pub fn find_ignored_error(text: &str) -> Option<&str> {
 }
 
 /// The last words without a traceback that the program got over before it failed in another way.
-pub fn since_error(text: &str) -> &str {
-    let (told, said) = (find_error_line(text), lines_of(text));
-    let at = text
+pub fn since_error(text: &str, notes: RunNotes) -> &str {
+    let (errors, _) = split_tail(text, notes);
+    let (told, said) = (find_error_line(errors), lines_of(errors));
+    let at = errors
         .rfind(told)
         .filter(|_| tool_formats::after_python(&said) == Some(told));
     &text[at.unwrap_or(0)..]
 }
 
-fn words_of(text: &str) -> String {
+/// The error line with the context that it needs: the next line if it ends with a colon, and the
+/// last line printed after it, because the program may have logged the error and continued.
+pub fn summarize_error(text: &str) -> String {
     let (told, said) = (find_error_line(text), lines_of(text));
     let Some(at) = said.iter().rposition(|line| line.trim_start() == told) else {
         return told.to_owned();
@@ -203,7 +208,11 @@ fn cause_before<'a>(before: &[&'a str], told: &str, is_traced: bool) -> Option<&
 }
 
 /// The line of standard output that names the error, where the last words of standard error do not; else one that says how it ended.
-pub fn error_in_output(errors: &str, output: impl FnOnce() -> String) -> Option<String> {
+/// The notes belong in the report whose error tail ends with the line.
+pub fn error_in_output(
+    errors: &str,
+    output: impl FnOnce() -> String,
+) -> Option<(RunNotes, String)> {
     let said = lines_of(errors);
     let own = tool_formats::told(&said);
     let is_named = tool_formats::of_tool(&tool_formats::without_ignored(&said)).is_some()
@@ -221,10 +230,11 @@ pub fn error_in_output(errors: &str, output: impl FnOnce() -> String) -> Option<
         || own.is_none() && words.iter().any(|word| small.contains(word));
     let has_only_warned = own.is_none() && errors.contains("Warning") && has_words(told);
     match is_error || has_only_warned {
-        true => Some(told.to_owned()),
+        true => Some((RunNotes::NONE, told.to_owned())),
         false => {
             let is_result = told.starts_with('{') && !words.iter().any(|word| small.contains(word));
-            (has_words(told) && !is_result).then(|| format!("{OUTPUT_ENDED}{told}"))
+            let quote = format!("{}{told}", MessageMarker::StdoutQuoted);
+            (has_words(told) && !is_result).then_some((RunNote::StdoutQuoted.into(), quote))
         }
     }
 }
@@ -232,7 +242,6 @@ pub fn error_in_output(errors: &str, output: impl FnOnce() -> String) -> Option<
 fn lines_of(text: &str) -> Vec<&str> {
     let all = text
         .lines()
-        .filter(|line| !line.starts_with(OUTPUT_ENDED))
         // What a progress bar has written over is not shown.
         .map(|line| line.trim_end().rsplit('\r').next().unwrap_or_default())
         .map(without_rank)
@@ -294,13 +303,18 @@ fn failure_line(reason: Option<Reason>, message: &str) -> &str {
 }
 
 /// The same with the signal that ended it: `signal 11 (segmentation fault): reading a.csv`.
-pub fn summarize_failure(reason: Option<Reason>, signal: Option<i32>, message: &str) -> String {
+pub fn summarize_failure(
+    reason: Option<Reason>,
+    signal: Option<i32>,
+    message: &str,
+    notes: RunNotes,
+) -> String {
     let told = match reason {
         Some(Reason::ExitCode | Reason::Signal) => match message.split_once('\n') {
-            Some((limit, said)) if MessageMarker::any_in(&OWN_NOTES, limit) => {
-                format!("{}: {limit}", summarize_error(said))
+            Some((limit, said)) if notes.has_any(&OWN_NOTES) => {
+                format!("{}: {limit}", summarize_tail(said, notes))
             }
-            _ => summarize_error(message),
+            _ => summarize_tail(message, notes),
         },
         _ => failure_line(reason, message).to_owned(),
     };
@@ -330,13 +344,15 @@ mod tests {
             Some(Reason::ExitCode),
             None,
             &format!("{limit}\ncannot fork"),
+            RunNote::ProcessLimit.into(),
         );
         assert_eq!(told, format!("cannot fork: {limit}"));
     }
 
     #[test]
     fn a_signal_is_named_once() {
-        let told = |message| summarize_failure(Some(Reason::Signal), Some(11), message);
+        let told =
+            |message| summarize_failure(Some(Reason::Signal), Some(11), message, RunNotes::NONE);
         assert_eq!(told("reading\n"), "signal 11 (segmentation fault): reading");
         let unsaid = "signal 11 (segmentation fault) ended it";
         assert_eq!(told(unsaid), unsaid);

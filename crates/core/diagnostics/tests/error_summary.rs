@@ -2,7 +2,9 @@
 
 mod recorded;
 
-use prism_diagnostics::error_summary::{error_in_output, find_error_line, summarize_error};
+use prism_diagnostics::error_summary::{
+    error_in_output, find_error_line, summarize_error, summarize_tail,
+};
 use recorded::RECORDED;
 
 /// What a program printed, and the line that tells.
@@ -257,7 +259,7 @@ fn an_error_in_the_output_counts_where_standard_error_names_none() {
         ("warning: old\n", "the upload failed", true),
         ("fit: no rows\n", "ERROR: the dump is empty", false),
     ] {
-        let found = error_in_output(errors, || output.to_owned());
+        let found = error_in_output(errors, || output.to_owned()).map(|(_, line)| line);
         assert_eq!(found.as_deref() == Some(output), counts);
     }
 }
@@ -289,7 +291,8 @@ fn a_warning_is_no_reason_and_an_error_of_r_is_told_past_its_colons() {
         find_error_line(warned),
         "a.py:2: RuntimeWarning: divide by zero"
     );
-    let printed = error_in_output(warned, || "diverged at step 3\n".to_owned());
+    let printed =
+        error_in_output(warned, || "diverged at step 3\n".to_owned()).map(|(_, line)| line);
     assert_eq!(printed.as_deref(), Some("diverged at step 3"));
 }
 
@@ -320,9 +323,9 @@ fn where_it_is_open_which_line_is_the_cause_both_are_told() {
     ] {
         assert_eq!(summarize_error(&said), told);
     }
-    let added = error_in_output("loading\n", || "diverged\n".to_owned()).unwrap();
+    let (notes, added) = error_in_output("loading\n", || "diverged\n".to_owned()).unwrap();
     assert_eq!(
-        summarize_error(&format!("loading\n{added}\n")),
+        summarize_tail(&format!("loading\n{added}\n"), notes),
         "loading; its output ended with: diverged"
     );
 }
@@ -377,7 +380,7 @@ fn of_an_object_the_error_is_told() {
 fn chatter_hides_no_error_in_an_object() {
     let error = r#"{"error":"context too long"}"#;
     let told = error_in_output("Using device cpu\n", || error.to_owned());
-    assert!(told.is_some_and(|told| told.ends_with(error)));
+    assert!(told.is_some_and(|(_, told)| told.ends_with(error)));
 }
 
 #[test]
@@ -436,7 +439,8 @@ fn what_fortran_said_before_it_stopped_is_told() {
             summarize_error(&format!(" step 1\n {error}\n{stop}\n")),
             error
         );
-        let printed = error_in_output(stop, || format!(" step 1\n {error}\n"));
+        let printed =
+            error_in_output(stop, || format!(" step 1\n {error}\n")).map(|(_, line)| line);
         assert_eq!(printed.as_deref(), Some(error));
     }
     assert_eq!(summarize_error("STOP 2\n"), "STOP 2");

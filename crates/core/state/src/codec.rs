@@ -2,6 +2,8 @@
 //! records ([`prism_types::without_last`]). Job specs use the oldest version that can represent them, so older servers
 //! can read them. Corrupt data returns an error naming the key and never panics.
 
+pub(crate) mod notes;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -209,7 +211,7 @@ fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Corrupt> {
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_results(key: &[u8], value: &[u8]) -> Result<Vec<ResultRecord>, Corrupt> {
-    unpack(key, value)
+    notes::unpack_results::<std::sync::Arc<str>>(key, value, |_| true, |text| text.as_bytes())
 }
 
 /// The same for the tasks that are `wanted`: the texts of the others are neither checked nor copied.
@@ -221,26 +223,22 @@ pub fn decode_results_of(
     value: &[u8],
     wanted: std::ops::Range<u32>,
 ) -> Result<Vec<ResultRecord>, Corrupt> {
-    let all: Vec<ResultRecord<&[u8]>> =
-        postcard::from_bytes(body_of(key, value)?).map_err(|e| corrupt(key, e))?;
+    let all = notes::unpack_results::<&[u8]>(key, value, |i| wanted.contains(&i), |text| text)?;
     let text = |bytes| std::str::from_utf8(bytes).map_err(|e| corrupt(key, e));
-    let owned = all
-        .into_iter()
-        .filter(|r| wanted.contains(&r.index))
-        .map(|r| {
-            Ok(ResultRecord {
-                index: r.index,
-                attempt: r.attempt,
-                node: r.node,
-                state: r.state,
-                reason: r.reason,
-                recorded: r.recorded,
-                report: r.report,
-                result: r.result.map(text).transpose()?.map(Into::into),
-                stderr_tail: text(r.stderr_tail)?.into(),
-                output: r.output,
-            })
-        });
+    let owned = all.into_iter().map(|r| {
+        Ok(ResultRecord {
+            index: r.index,
+            attempt: r.attempt,
+            node: r.node,
+            state: r.state,
+            reason: r.reason,
+            recorded: r.recorded,
+            report: r.report,
+            result: r.result.map(text).transpose()?.map(Into::into),
+            stderr_tail: text(r.stderr_tail)?.into(),
+            output: r.output,
+        })
+    });
     owned.collect()
 }
 
@@ -309,7 +307,10 @@ impl Change {
                 block,
                 seq,
                 records,
-            } => put(key::results(*job, *block, *seq), pack(records)),
+            } => put(
+                key::results(*job, *block, *seq),
+                notes::pack_results(records, false),
+            ),
             Self::Sweep(id, r) => put(
                 key::sweep(*id),
                 pack_earliest(r, 2, r.finish != Finish::No || r.reopened.0 > 0),

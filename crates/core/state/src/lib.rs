@@ -19,6 +19,7 @@ mod fit;
 mod history;
 mod invariant;
 mod job;
+mod job_message;
 mod job_stats;
 mod key;
 mod legacy_records;

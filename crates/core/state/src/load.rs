@@ -8,6 +8,7 @@ use std::sync::Arc;
 use prism_types::{JobId, NodeNo};
 
 use crate::block::StoredBlock;
+use crate::codec::notes::unpack_job;
 use crate::codec::{
     Corrupt, corrupt, unpack, unpack_node, unpack_renewed, unpack_sandbox, unpack_spec,
     unpack_token,
@@ -244,7 +245,7 @@ impl Loaded {
                 .last
                 .push(Change::Key(rest.into(), unpack(key, value)?)),
             "jobs" => {
-                self.jobs.insert(id_of(key, rest)?, unpack(key, value)?);
+                self.jobs.insert(id_of(key, rest)?, unpack_job(key, value)?);
             }
             "specs" => {
                 let spec = Arc::new(unpack_spec(key, value)?);

@@ -122,6 +122,9 @@ pub struct JobRecord {
     pub cancel: Option<Reason>,
     /// For people: why it ended as it did, or what it waits for.
     pub message: String,
+    /// The meaning of `message`.
+    #[serde(default, with = "prism_types::named::only")]
+    pub notes: prism_types::JobNotes,
     /// The jobs it was to wait for.
     pub after: Vec<JobId>,
     /// Those of them that have not completed yet.

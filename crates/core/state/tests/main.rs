@@ -7,6 +7,7 @@ mod common;
 mod audit;
 mod drain;
 mod gossip;
+mod job_messages;
 mod jobs;
 mod members;
 mod namespaces;

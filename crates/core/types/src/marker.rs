@@ -1,5 +1,6 @@
-//! Typed causes for records and messages whose layout has only a text field. Producers render a
-//! marker and consumers test for it, so its wording is defined only here.
+//! Phrases that identify causes in records and messages whose layout has only a text field.
+//! Producers render a marker beside the typed cause, such as a [`crate::RunNote`], so that readers of
+//! those layouts can infer the cause.
 //!
 //! To reword a marker, put the new text first and keep the old text, which stored records and older
 //! nodes still use. Never reword a frozen marker: released servers or clients act on it.
@@ -98,6 +99,10 @@ markers! {
     ProgramNotFound = "program not found: ",
     /// Precedes a host path that a worker could not mount. Frozen; see [`reword_mount_failure`].
     MountSource = "show ",
+    /// What users see in place of `MountSource`.
+    CannotMount = "cannot mount ",
+    /// Starts the line of an error tail that quotes the end of standard output.
+    StdoutQuoted = "its output ended with: ",
 }
 
 impl MessageMarker {
@@ -153,21 +158,11 @@ impl fmt::Display for MessageMarker {
     }
 }
 
-/// What users see in place of [`MessageMarker::MountSource`].
-const CANNOT_MOUNT: &str = "cannot mount ";
-
 /// Rewords a worker's mount failure for users; `None` for any other start failure. Workers keep the
 /// released wording, because a released leader needs it to try the task on another node.
 pub fn reword_mount_failure(detail: &str) -> Option<String> {
     let rest = detail.strip_prefix(MessageMarker::MountSource.as_str())?;
-    Some(format!("{CANNOT_MOUNT}{rest}"))
-}
-
-/// Whether `message` says that the host path of a volume does not exist.
-pub fn is_missing_mount(message: &str, path: &str) -> bool {
-    [MessageMarker::MountSource.as_str(), CANNOT_MOUNT]
-        .iter()
-        .any(|step| message.contains(&format!("{step}{path}: No such file")))
+    Some(format!("{}{rest}", MessageMarker::CannotMount))
 }
 
 #[cfg(test)]
@@ -201,12 +196,9 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_mount_is_recognised_in_both_wordings() {
-        let released = "show /data: No such file or directory";
-        let reworded = reword_mount_failure(released).unwrap();
-        for message in [released, reworded.as_str()] {
-            assert!(is_missing_mount(message, "/data"));
-            assert!(!is_missing_mount(message, "/other"));
-        }
+    fn only_a_mount_failure_is_reworded() {
+        let reworded = reword_mount_failure("show /data: denied");
+        assert_eq!(reworded.as_deref(), Some("cannot mount /data: denied"));
+        assert_eq!(reword_mount_failure("start x: denied"), None);
     }
 }

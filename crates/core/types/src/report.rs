@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MessageMarker, Millis, Reason, TimeMs};
+use crate::{Millis, Reason, RunNotes, TimeMs};
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +95,9 @@ pub struct RunReport {
     pub stderr_bytes: u64,
     /// For people, when something went wrong: what and why.
     pub detail: String,
+    /// The conditions that `detail` describes. postcard omits them; see [`Self::infer_legacy_notes`].
+    #[serde(default, with = "crate::named::only")]
+    pub notes: RunNotes,
 }
 
 impl RunReport {
@@ -110,7 +113,28 @@ impl RunReport {
             stdout_bytes: 0,
             stderr_bytes: 0,
             detail: detail.into(),
+            notes: RunNotes::NONE,
         }
+    }
+
+    /// Appends `text` to the detail and records the conditions that it describes.
+    pub fn add_note(&mut self, notes: impl Into<RunNotes>, text: &str) {
+        self.notes.insert(notes);
+        self.add_detail(text);
+    }
+
+    /// Appends text that no code acts on to the detail.
+    pub fn add_detail(&mut self, text: &str) {
+        if !self.detail.is_empty() {
+            self.detail.push_str("; ");
+        }
+        self.detail.push_str(text);
+    }
+
+    /// Replaces the detail and clears its notes.
+    pub fn replace_detail(&mut self, text: String) {
+        self.detail = text;
+        self.notes = RunNotes::NONE;
     }
 
     /// The reason it did not succeed, or `None` if it did.
@@ -128,14 +152,4 @@ impl RunReport {
             (StopCause::None, ExitStatus::Unknown) => Some(Reason::Lost),
         }
     }
-}
-
-/// Whether the detail of a run that ended well says that some of its work may not be done or kept, which its output does not show.
-pub fn may_lack_work(detail: &str) -> bool {
-    let markers = [
-        MessageMarker::MaybeMissing,
-        MessageMarker::NotSaved,
-        MessageMarker::LeftRunning,
-    ];
-    MessageMarker::any_in(&markers, detail)
 }

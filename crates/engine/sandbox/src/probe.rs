@@ -38,15 +38,7 @@ pub fn probe(dir: &Path) -> Vec<Capability> {
             found
         }
         // Nothing runs without one; why it does not start may be among what is missing.
-        Err(e) => std::iter::once(broken(e.to_string()))
-            // Which control groups it gets, only a supervisor finds out.
-            .chain(
-                parts()
-                    .into_iter()
-                    .filter(|p| p.name != "supervisor")
-                    .filter(|p| !p.name.starts_with("cgroup")),
-            )
-            .collect(),
+        Err(e) => without_supervisor(e.to_string()),
     };
     // An overlay leaves directories there that only this way removes.
     let _ = fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
@@ -68,31 +60,39 @@ fn remove_abandoned(dir: &Path) {
     }
 }
 
-/// What works of what sandboxes are made of, without a supervisor: each part is tried in a process without threads, which is this
-/// program again.
-fn parts() -> Vec<Capability> {
+/// Exit code of the probing process when extra threads prevent it from forking.
+const EXIT_THREADED: i32 = 3;
+
+/// Reports `why` the supervisor did not start, followed by the sandbox features that a new
+/// single-threaded process can probe.
+fn without_supervisor(why: String) -> Vec<Capability> {
     let output = Command::new("/proc/self/exe")
         .args(["supervise", "--probe"])
         .output();
-    match output {
-        Ok(output) => postcard::from_bytes(&output.stdout).unwrap_or_else(|_| {
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            vec![broken(said)]
-        }),
-        Err(e) => vec![broken(e.to_string())],
+    let Ok(output) = output else {
+        return vec![broken(why)];
+    };
+    if output.status.code() == Some(EXIT_THREADED) {
+        let advice =
+            "remove the preloaded library, or use binaries built for this CPU architecture";
+        return vec![broken_with_advice(why, advice)];
     }
+    let parts: Vec<Capability> = postcard::from_bytes(&output.stdout).unwrap_or_default();
+    // Only a supervisor can find out which cgroups it gets.
+    let parts = parts.into_iter().filter(|p| !p.name.starts_with("cgroup"));
+    std::iter::once(broken(why)).chain(parts).collect()
 }
 
 fn broken(why: String) -> Capability {
-    let mend = match why.contains("threads run") {
-        true => "remove the preloaded library, or use binaries built for this CPU architecture",
-        false => "try a different data directory: set XDG_STATE_HOME",
-    };
+    broken_with_advice(why, "try a different data directory: set XDG_STATE_HOME")
+}
+
+fn broken_with_advice(why: String, advice: &str) -> Capability {
     Capability {
         name: "supervisor".into(),
         works: false,
         found: why,
-        lost: format!("nothing can run here; {mend}"),
+        lost: format!("nothing can run here; {advice}"),
         required: true,
     }
 }
@@ -111,6 +111,10 @@ pub(crate) fn print_and_exit() -> ! {
         };
         all(begin(proof), groups)
     });
+    // Any other failure of the proof comes from reading `/proc`.
+    if list.as_ref().is_err_and(|e| e.raw_os_error().is_none()) {
+        process::exit(EXIT_THREADED);
+    }
     let written = list.and_then(|list| {
         let bytes = postcard::to_stdvec(&list).map_err(std::io::Error::other)?;
         // Standard output keeps what follows the last line end, and this process ends without its destructors.

@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use prism_runtime::{Launch, Program};
 use prism_sys::process::{self, SingleThread};
 use prism_sys::sibling::{self, Left, Stack};
+use prism_sys::start_error::StartError;
 use prism_sys::table::Entry;
 use prism_sys::{first, stdio};
 use rustix::net::{
@@ -287,7 +288,7 @@ fn prepare(
     tools: &Tools<'_>,
     entry: &'static Entry,
     order: Order,
-) -> Result<Option<sibling::Then>, String> {
+) -> Result<Option<sibling::Then>, StartError> {
     let Order {
         head,
         work,
@@ -329,7 +330,7 @@ fn first_process(
     place: &Place<'_>,
     launch: &Launch,
     stdio: Stdio,
-) -> Result<sibling::Then, String> {
+) -> Result<sibling::Then, StartError> {
     let in_memory = matches!(launch.scratch, prism_runtime::Scratch::Memory { .. });
     let [idle, waiting] = tools.programs;
     let (program, wake) = match launch.program {

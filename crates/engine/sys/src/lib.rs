@@ -20,6 +20,7 @@ pub mod process;
 pub mod processors;
 mod raw;
 pub mod sibling;
+pub mod start_error;
 pub mod stdio;
 pub mod table;
 pub mod tun;

@@ -11,6 +11,7 @@ use std::ptr::NonNull;
 use crate::first;
 use crate::process::{CLONE_INTO_CGROUP, SingleThread};
 use crate::raw;
+use crate::start_error::StartError;
 use crate::table::Entry;
 
 /// Bytes of the stack that it runs on; those are used that it needs.
@@ -84,7 +85,7 @@ struct Life<F> {
 ///
 /// # Errors
 /// When no process could be made.
-pub fn begin<F: FnOnce() -> Result<Option<Then>, String>>(
+pub fn begin<F: FnOnce() -> Result<Option<Then>, StartError>>(
     proof: SingleThread,
     (flags, into): (u64, Option<BorrowedFd<'_>>),
     stack: &mut Stack,
@@ -122,12 +123,12 @@ pub fn begin<F: FnOnce() -> Result<Option<Then>, String>>(
     Ok(if orderly { Left::Orderly } else { Left::Cut })
 }
 
-extern "C" fn live<F: FnOnce() -> Result<Option<Then>, String>>(arg: *const u8) -> ! {
+extern "C" fn live<F: FnOnce() -> Result<Option<Then>, StartError>>(arg: *const u8) -> ! {
     // SAFETY: `begin` passes a pointer to its own Life and stands still meanwhile, so this is the only reference.
     let life = unsafe { &mut *arg.cast_mut().cast::<Life<F>>() };
     let work = life.work.take();
     let done = catch_unwind(AssertUnwindSafe(|| work.map(|work| work())));
-    let why = match done {
+    let why: StartError = match done {
         Ok(Some(Ok(None))) => {
             life.orderly = true;
             raw::exit(0)
@@ -136,13 +137,13 @@ extern "C" fn live<F: FnOnce() -> Result<Option<Then>, String>>(arg: *const u8) 
             life.orderly = true;
             let error = first::become_it(life.proof, then.program, then.awaited);
             life.orderly = false;
-            format!("execute the sandbox's init process: {error}")
+            format!("execute the sandbox's init process: {error}").into()
         }
         Ok(Some(Err(why))) => why,
-        Ok(None) => String::new(),
-        Err(_) => "internal error: a panic while preparing the sandbox".to_owned(),
+        Ok(None) => String::new().into(),
+        Err(_) => "internal error: a panic while preparing the sandbox".into(),
     };
-    life.entry.failed(&why);
+    life.entry.failed_with(&why);
     drop(why);
     life.orderly = true;
     raw::exit(1)
@@ -156,7 +157,7 @@ mod tests {
 
     /// Forks a process that makes a sibling with `work` and ends with 0 if it left orderly; answers the entry's state then. The
     /// thread that forks is one of several, so what runs in the fork is kept small; the proof is given by the test.
-    fn sibling(work: impl FnOnce() -> Result<Option<Then>, String>) -> (Option<i32>, State) {
+    fn sibling(work: impl FnOnce() -> Result<Option<Then>, StartError>) -> (Option<i32>, State) {
         let proof = process::SingleThread::unproven();
         let entry = &table::map(1).unwrap()[0];
         match process::fork(proof, 0, None).unwrap() {
@@ -179,7 +180,7 @@ mod tests {
 
     #[test]
     fn what_it_could_not_do_is_told_by_it() {
-        let (code, state) = sibling(|| Err("no".to_owned()));
+        let (code, state) = sibling(|| Err("no".into()));
         assert_eq!((code, state), (Some(0), State::Failed("no".to_owned())));
     }
 

@@ -10,6 +10,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::thread::futex;
 
 use crate::processors::{WORDS, mask};
+use crate::start_error::{StartError, StartErrorKind};
 
 /// Bytes of a failure text that are kept.
 pub const TEXT: usize = 208;
@@ -188,6 +189,25 @@ impl Entry {
 
     /// Tells why nothing was started; the text is cut to what fits.
     pub fn failed(&self, why: &str) {
+        self.store_failure(StartErrorKind::Other, why);
+    }
+
+    /// Like [`Entry::failed`], and keeps the cause.
+    pub fn failed_with(&self, error: &StartError) {
+        self.store_failure(error.kind, &error.message);
+    }
+
+    /// The cause of a [`State::Failed`]; `Other` in any other state.
+    pub fn failure_kind(&self) -> StartErrorKind {
+        match self.state.load(Ordering::Acquire) {
+            3 => StartErrorKind::from_code(self.status.load(Ordering::Relaxed)),
+            _ => StartErrorKind::Other,
+        }
+    }
+
+    fn store_failure(&self, kind: StartErrorKind, why: &str) {
+        // A failed start has no wait status, so the field holds the cause.
+        self.status.store(kind as i32, Ordering::Relaxed);
         self.note(why);
         self.state.store(3, Ordering::Release);
     }

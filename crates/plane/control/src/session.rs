@@ -450,7 +450,7 @@ fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
         // Summarise only the part that the state keeps.
         let excess = o.tail.len().saturating_sub(prism_state::STDERR_TAIL_MAX);
         let kept = &o.tail[o.tail.ceil_char_boundary(excess)..];
-        prism_diagnostics::error_summary::summarize_error(kept)
+        prism_diagnostics::error_summary::summarize_tail(kept, o.report.notes)
     });
     TaskResult {
         task: o.task,

@@ -403,7 +403,7 @@ async fn say_why_cut(app: &App, sandbox: SandboxId, report: &mut RunReport) {
         is_that_end.then(|| format!(": {why}"))
     };
     let why = app.control.read(why).await.unwrap_or_default();
-    report.detail = format!("its sandbox was stopped{why}");
+    report.replace_detail(format!("its sandbox was stopped{why}"));
 }
 
 /// Length without a character at the end that is cut in two; everything, if it is no such text.

@@ -195,6 +195,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answe
     let mut records = tasks::records(app, job, index, 0).await?;
     let record = tasks::record_of(&row, &mut records);
     let message = message(app, job, record.as_ref()).await;
+    let notes = record.as_ref().and_then(tasks::notes).unwrap_or_default();
     let signal = record.as_ref().and_then(|r| match r.report.exit {
         ExitStatus::Signal(signal) => Some(signal),
         _ => None,
@@ -242,7 +243,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answe
     };
     view.summary = match message {
         Some(message) => {
-            let told = summarize_failure(row.task.reason, signal, &message);
+            let told = summarize_failure(row.task.reason, signal, &message, notes);
             format!("{text}: {told}")
         }
         None => text,

@@ -54,6 +54,10 @@ pub(crate) fn some(text: &str) -> Option<String> {
 
 pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
     let (record, spec) = (job.record(), job.spec());
+    let note = record
+        .notes
+        .ignored_error
+        .then_some(prism_types::RunNote::IgnoredError);
     JobView {
         id: record.id,
         name: spec.name.to_string(),
@@ -76,6 +80,7 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
         labels: spec.labels.clone(),
         reason: record.cancel,
         message: some(&record.message),
+        notes: (!record.message.is_empty()).then(|| note.into_iter().collect()),
         created: record.created,
         started: record.started,
         finished: record.finished,

@@ -10,7 +10,7 @@ use prism_diagnostics::error_summary::summarize_failure;
 use prism_spec::{BeamRow, Chosen, JobSpec, Work};
 use prism_state::{BLOCK, ResultRecord, decode_results_of, results_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{ExitStatus, JobId, MessageMarker, TaskState, signal_text};
+use prism_types::{ExitStatus, JobId, MessageMarker, RunNote, RunNotes, TaskState, signal_text};
 use serde_json::Value;
 
 use crate::api_error::{Answered, ApiError};
@@ -107,6 +107,7 @@ pub(crate) fn view(
         result: None,
         reason: row.task.reason,
         message: None,
+        notes: None,
         exit_code: None,
         signal: None,
         started: None,
@@ -118,6 +119,7 @@ pub(crate) fn view(
     if let Some(record) = record {
         view.result = parsed(&record);
         view.message = message(&record);
+        view.notes = notes(&record);
         match record.report.exit {
             ExitStatus::Code(code) => view.exit_code = Some(code),
             ExitStatus::Signal(signal) => view.signal = Some(signal),
@@ -194,6 +196,19 @@ pub(crate) fn message(record: &ResultRecord) -> Option<String> {
         return Some(unsaid(record));
     }
     jobs::some(&parts.join("\n"))
+}
+
+/// The notes of [`message`]. They accompany every message, so that clients need not infer them.
+pub(crate) fn notes(record: &ResultRecord) -> Option<RunNotes> {
+    let report = &record.report;
+    if record.state == TaskState::Completed && record.reason.is_none() {
+        return (!report.detail.is_empty()).then_some(report.notes);
+    }
+    let has_no_text = report.detail.is_empty() && record.stderr_tail.trim_end().is_empty();
+    Some(match report.exit {
+        ExitStatus::Code(_) if has_no_text => RunNote::ExitCodeOnly.into(),
+        _ => report.notes,
+    })
 }
 
 /// One sentence for a task that ended without a word.
@@ -312,7 +327,12 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
     let mut record = records.found.remove(&row.task.index)?;
     if row.task.state == TaskState::Cancelled && record.state == TaskState::Failed {
         // It was to be tried again, and cancelled before that.
-        let why = summarize_failure(record.reason, None, &message(&record).unwrap_or_default());
+        let why = summarize_failure(
+            record.reason,
+            None,
+            &message(&record).unwrap_or_default(),
+            record.report.notes,
+        );
         record.report.detail = format!("attempt {} had failed: {why}", record.attempt);
     }
     (row.task.state.is_final() && record.attempt == row.task.attempt).then_some(record)

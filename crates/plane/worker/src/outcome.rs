@@ -7,10 +7,10 @@ use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line};
+use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line, split_tail};
 use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::Last;
-use prism_types::{MessageMarker, RunReport, StopCause, TaskRef};
+use prism_types::{MessageMarker, RunNote, RunNotes, RunReport, StopCause, TaskRef};
 
 use crate::logs;
 use crate::metrics::Wanted;
@@ -54,7 +54,7 @@ pub(crate) fn collect(
             beam::never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
     {
         let note = format!("it {}: {why}", MessageMarker::NoEarlyStop);
-        add(&mut report.detail, &note);
+        report.add_note(RunNote::NoEarlyStop, &note);
     }
     if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
@@ -63,36 +63,31 @@ pub(crate) fn collect(
             0 => Vec::new(),
             _ => read(Stream::Stderr, LOOKS[0]),
         };
-        if let Some(why) = beam::passed_over(&found.text, metric, &output(LOOKS[0]), &errors) {
-            add(&mut report.detail, &why);
+        if let Some((note, why)) =
+            beam::passed_over(&found.text, metric, &output(LOOKS[0]), &errors)
+        {
+            report.add_note(note, &why);
         }
     }
     if let Some(why) = metric.and_then(|metric| beam::value_lost(metric, &report, &last, dir)) {
-        add(&mut report.detail, &why);
+        report.add_note(RunNote::MaybeMissing, &why);
     }
     if metric.is_none() {
         // Of a beam that is told above, by its metric.
         note_passed_over(&mut report, &last, beside_text.take());
     }
-    if let Some(why) = errors::note(&report, || {
+    if let Some((notes, why)) = errors::note(&report, || {
         without_colours(&String::from_utf8_lossy(&read(Stream::Stderr, WORDS_MAX)))
     }) {
-        add(&mut report.detail, &why);
+        report.add_note(notes, &why);
     }
-    let result = result_of(last, metric, &mut report.detail);
-    let failed = report.failure().is_some() && report.cause != StopCause::Requested;
-    let tail = match (failed, report.stderr_bytes, report.stdout_bytes) {
-        (true, 1.., 0) => last_words(&read(Stream::Stderr, WORDS_MAX)),
-        (true, 1.., 1..) => with_error(last_words(&read(Stream::Stderr, WORDS_MAX)), || {
-            last_words(&read(Stream::Stdout, WORDS_MAX))
-        }),
-        (true, 0, 1..) => last_words(&read(Stream::Stdout, WORDS_MAX)),
-        _ => String::new(),
-    };
+    let result = result_of(last, metric, &mut report);
+    let tail = error_tail(&mut report, |stream| last_words(&read(stream, WORDS_MAX)));
     if let Some(e) = unread.take() {
         let (result, missing) = (MessageMarker::ResultProblem, MessageMarker::MaybeMissing);
         let note = format!("{result} {missing}: its output could not be read: {e}");
-        add(&mut report.detail, &note);
+        report.add_note(RunNote::OutputUnreadable, &note);
+        report.notes.insert(RunNote::MaybeMissing);
     }
     TaskOutcome {
         task,
@@ -102,37 +97,52 @@ pub(crate) fn collect(
     }
 }
 
+/// The end of the output of a failed task; empty for other tasks.
+fn error_tail(report: &mut RunReport, end_of: impl Fn(Stream) -> String) -> String {
+    let failed = report.failure().is_some() && report.cause != StopCause::Requested;
+    match (failed, report.stderr_bytes, report.stdout_bytes) {
+        (true, 1.., 0) => end_of(Stream::Stderr),
+        (true, 1.., 1..) => with_error(end_of(Stream::Stderr), &mut report.notes, || {
+            end_of(Stream::Stdout)
+        }),
+        (true, 0, 1..) => end_of(Stream::Stdout),
+        _ => String::new(),
+    }
+}
+
 /// Without control groups the kernel kills nothing at a task's limit: only its last words tell.
 pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
-    let (report, told) = (&mut outcome.report, find_error_line(&outcome.tail));
+    let report = &mut outcome.report;
+    let told = find_error_line(split_tail(&outcome.tail, report.notes).0);
     if report.cause == StopCause::None && NO_MEMORY.iter().any(|words| told.contains(words)) {
         report.cause = StopCause::OutOfMemory;
         let told = &told[..told.floor_char_boundary(200)];
-        add(
-            &mut report.detail,
-            &format!(
-                "raise `resources.memory`, which on this node limits reserved memory even if it is unused: {told}"
-            ),
-        );
+        report.add_detail(&format!(
+            "raise `resources.memory`, which on this node limits reserved memory even if it is unused: {told}"
+        ));
     }
 }
 
 /// Says so where the end of an output looks like a result and is none.
 fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<String>) {
-    let (what, passed_over) = match last {
-        Last::Object(found) => (MessageMarker::EarlierResult, found.passed_over.clone()),
-        Last::Broken(_) | Last::None => (MessageMarker::NoResult, None),
+    let (note, what, passed_over) = match last {
+        Last::Object(found) => (
+            RunNote::EarlierResult,
+            MessageMarker::EarlierResult,
+            found.passed_over.clone(),
+        ),
+        Last::Broken(_) | Last::None => (RunNote::NoResult, MessageMarker::NoResult, None),
     };
     let beside_text = beside_text.filter(|_| report.failure().is_none());
     let beside_text = beside_text
         .map(|line| format!("a JSON object must be on a line of its own, but found: {line}"));
     if let Some(why) = beside_text.or(passed_over) {
-        add(&mut report.detail, &format!("{what}: {why}"));
+        report.add_note(note, &format!("{what}: {why}"));
     }
 }
 
-/// What is kept as the result; `detail` gets why that is not all of it.
-fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<String> {
+/// What is kept as the result; `report` gets why that is not all of it.
+fn result_of(last: Last, metric: Option<&str>, report: &mut RunReport) -> Option<String> {
     match last {
         Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
         Last::Object(found) => {
@@ -142,13 +152,13 @@ fn result_of(last: Last, metric: Option<&str>, detail: &mut String) -> Option<St
                 its_result = MessageMarker::ResultProblem,
                 are_kept = MessageMarker::ResultTooLarge
             );
-            add(detail, &why);
+            report.add_note(RunNote::ResultTooLarge, &why);
             // A beam is ranked all the same.
             metric.and_then(|_| beam::small_fields(&found.text))
         }
         Last::Broken(why) => {
-            add(
-                detail,
+            report.add_note(
+                RunNote::NoResult,
                 &format!(
                     "{no_result}: the last line that looks like a JSON object is invalid: {why}",
                     no_result = MessageMarker::NoResult
@@ -218,13 +228,6 @@ fn in_ends<T>(
     })
 }
 
-pub(crate) fn add(detail: &mut String, why: &str) {
-    if !detail.is_empty() {
-        detail.push_str("; ");
-    }
-    detail.push_str(why);
-}
-
 /// The end of an output, which may be cut in the middle of a character. It begins with the line that says why, if that was before it.
 fn last_words(bytes: &[u8]) -> String {
     let text = without_colours(&String::from_utf8_lossy(bytes));
@@ -246,10 +249,11 @@ fn last_words(bytes: &[u8]) -> String {
 }
 
 /// The last words of standard error; where these name no error, with the error that standard output names.
-fn with_error(errors: String, output: impl FnOnce() -> String) -> String {
-    let Some(told) = error_in_output(&errors, output) else {
+fn with_error(errors: String, notes: &mut RunNotes, output: impl FnOnce() -> String) -> String {
+    let Some((added, told)) = error_in_output(&errors, output) else {
         return errors;
     };
+    notes.insert(added);
     let told = &told[..told.floor_char_boundary(TAIL_MAX / 2)];
     let rest = end(errors.trim_end(), TAIL_MAX - told.len() - 2);
     // Half a line could be taken for the error.

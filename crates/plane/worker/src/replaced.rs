@@ -17,7 +17,7 @@ pub(crate) fn keep(scratch: &Path, report: &mut RunReport) {
         return;
     }
     if let Err(why) = beneath(&links, &scratch.join("work")) {
-        crate::outcome::add(&mut report.detail, &why.to_string());
+        report.add_detail(&why.to_string());
         if report.exit == ExitStatus::Code(0) {
             report.exit = ExitStatus::Code(1);
         }

@@ -158,7 +158,11 @@ impl Table {
                 Record::Gone(id) => {
                     sandboxes.remove(&id);
                 }
-                Record::Exec(id, exec) => {
+                Record::Exec(id, mut exec) => {
+                    // Journals of earlier releases have no notes.
+                    if let Some(report) = exec.report.as_mut().filter(|r| r.notes.is_empty()) {
+                        report.infer_legacy_notes();
+                    }
                     if let Some(sandbox) = sandboxes.get_mut(&id) {
                         let name = exec.request.id.clone();
                         sandbox.output.add(&exec);

@@ -1,6 +1,8 @@
 //! Derives typed causes from the messages of servers that predate the `cause` field. The phrases
 //! here are what those releases send, so they must never be reworded.
 
+pub(crate) mod notes;
+
 use prism_api::{ErrorBody, ExplainView, RECENT_TROUBLE};
 use prism_types::FailureCause;
 

@@ -26,6 +26,7 @@ pub use channel::Channel;
 pub use error::ClientError;
 pub use exec::{ExecOutput, ExecStream};
 pub use jobs::{Jobs, LogsQuery};
+pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;
 pub use list::ListQuery;
 pub use nodes::Nodes;

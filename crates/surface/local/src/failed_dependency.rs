@@ -60,6 +60,7 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
         labels: spec.labels.clone(),
         reason: Some(Reason::DependencyFailed),
         message: Some(why.to_owned()),
+        notes: Some(prism_types::RunNotes::NONE),
         created: now,
         started: None,
         finished: Some(now),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_types::{
-    MessageMarker, NodeId, NodeNo, Reason, StopCause, TaskState, reword_mount_failure,
+    MessageMarker, NodeId, NodeNo, Reason, RunNote, StopCause, TaskState, reword_mount_failure,
 };
 
 use super::draft::Draft;
@@ -52,15 +52,12 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
             keep_reached(d, r, &kept);
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
-                if MessageMarker::GraceExceeded.is_in(&r.report.detail)
-                    && job.record().message.is_empty()
-                {
-                    job.record_mut().message = format!(
-                        "{warning}a drain stopped attempt {} of task {index}, and {killed}",
+                if r.report.notes.has(RunNote::GraceExceeded) && job.record().message.is_empty() {
+                    job.record_mut().set_warning(&format!(
+                        "a drain stopped attempt {} of task {index}, and {}",
                         cell.attempt,
-                        warning = MessageMarker::JobWarning,
-                        killed = MessageMarker::GraceExceeded
-                    );
+                        MessageMarker::GraceExceeded
+                    ));
                 }
             }
         }
@@ -150,23 +147,21 @@ fn tail(text: &str, max: usize) -> &str {
 
 /// Says so where people look first, which is not always the task itself.
 fn note_doubt(d: &mut Draft<'_>, r: &TaskResult) {
-    let detail = &r.report.detail;
+    let (index, notes) = (r.task.index, r.report.notes);
     let lacks = [
-        MessageMarker::NoResult,
-        MessageMarker::EarlierResult,
-        MessageMarker::ResultTooLarge,
-        MessageMarker::NoEarlyStop,
-        MessageMarker::IgnoredError,
+        RunNote::NoResult,
+        RunNote::EarlierResult,
+        RunNote::ResultTooLarge,
+        RunNote::NoEarlyStop,
+        RunNote::IgnoredError,
     ];
-    if !prism_types::may_lack_work(detail) && !MessageMarker::any_in(&lacks, detail) {
+    if !notes.may_lack_work() && !notes.has_any(&lacks) {
         return;
     }
     let Some(job) = d.job(r.task.job) else { return };
     if job.record().message.is_empty() {
-        job.record_mut().message = format!(
-            "{warning}task {}: {detail}",
-            r.task.index,
-            warning = MessageMarker::JobWarning
-        );
+        let record = job.record_mut();
+        record.set_warning(&format!("task {index}: {}", r.report.detail));
+        record.attribute_message(index, notes);
     }
 }

@@ -66,10 +66,7 @@ fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
     let record = job.record_mut();
     // The aggregate is to run.
     record.paused = false;
-    record.message = match record.message.is_empty() {
-        true => message.clone(),
-        false => format!("{message}; {}", record.message),
-    };
+    record.prepend_message(&message);
     for (index, cell) in reached {
         let record = task::without_report(index, cell, NodeNo(0), d.now, "it was interrupted");
         task::stopped_early(d, id, cell, record);

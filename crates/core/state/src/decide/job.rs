@@ -242,7 +242,7 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
         record.started = record.started.filter(|_| spec.budget.is_none());
     }
     record.cancel = None;
-    record.message = message;
+    record.set_message(message);
     record.failure_events = 0;
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{Objective, SweepWork};
-use prism_types::{JobId, MessageMarker, Reason, TaskState};
+use prism_types::{JobId, MessageMarker, Reason, RunNote, RunNotes, TaskState};
 use serde_json::Value;
 
 use super::diverged;
@@ -80,8 +80,7 @@ fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
     if object.get(&objective.metric).is_some() {
         job.leave_rungs(index);
     }
-    if let Some(message) = no_value(job, sweep, record, &object) {
-        job.record_mut().message.clone_from(&message);
+    if let Some(message) = note_no_value(job, sweep, record, &object) {
         d.event("sweep.no_metric", Subject::Job(id), None, message);
     }
 }
@@ -113,9 +112,9 @@ fn of_all_seeds(
     })
 }
 
-/// What is to be said of a beam that has completed without a value, if that is news.
-fn no_value(
-    job: &JobDraft<'_>,
+/// Sets and returns the job's message for a beam that completed without a value, if that is news.
+fn note_no_value(
+    job: &mut JobDraft<'_>,
     sweep: &SweepWork,
     record: &ResultRecord,
     object: &Value,
@@ -127,40 +126,43 @@ fn no_value(
     let was_stopped = job.beam(index).is_some_and(|beam| beam.stopped);
     let is_for_later = was_stopped && sweep.watched().is_some_and(|(m, _)| m != objective.metric);
     let has_best = job.sweep().is_some_and(|s| s.best.is_some());
-    let said = &job.record().message;
+    let is_replaceable = job.record().message.is_empty() || job.record().notes.repeats_points;
     // Beside a best, one that has no such field at all may be the true best under another name.
     let is_news = !has_best || !(has_diverged || was_stopped);
-    if !is_news || is_for_later || !said.is_empty() && Some(said) != sweep.repeats().as_ref() {
+    if !is_news || is_for_later || !is_replaceable {
         return None;
     }
-    let detail = &record.report.detail;
+    let quoted = Some(record.report.notes).filter(|notes| notes.has(RunNote::MaybeMissing));
     let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
-        _ if MessageMarker::MaybeMissing.is_in(detail) => detail.clone(),
+        _ if quoted.is_some() => record.report.detail.clone(),
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
             "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
-            printed(object, &objective.metric)
-                .split(": ")
-                .next()
-                .unwrap_or_default(),
+            printed(object, &objective.metric),
             record.attempt
         ),
         (Value::Null, true) => format!(
             "{PRINTED} no JSON line with {} before it was stopped: flush after each line, because C, Perl, R and others buffer their output",
             objective.metric
         ),
-        _ => printed(object, &objective.metric),
+        (Value::Object(_), _) => printed(object, &objective.metric),
+        _ => format!(
+            "{}: print a JSON object on its own line to standard output",
+            printed(object, &objective.metric)
+        ),
     };
     let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
     let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
-    let lead = if has_best {
-        MessageMarker::JobWarning
-    } else {
-        MessageMarker::NoBestYet
-    };
-    Some(format!(
-        "{lead}beam {index}{runner} {finished_but} {printed}",
-        finished_but = MessageMarker::BeamWithoutValue
-    ))
+    let why = format!(
+        "beam {index}{runner} {} {printed}",
+        MessageMarker::BeamWithoutValue
+    );
+    let job = job.record_mut();
+    match has_best {
+        true => job.set_warning(&why),
+        false => job.set_no_best(&why, quoted.is_some() || !has_diverged),
+    }
+    job.attribute_message(index, quoted.unwrap_or_default());
+    Some(job.message.clone())
 }
 
 fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
@@ -173,14 +175,8 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
             by_value.then(new.index.cmp(&best.index)).is_lt()
         });
     if better {
-        if job.record().cancel.is_none() && MessageMarker::NoBestYet.starts(&job.record().message) {
-            let message = &mut job.record_mut().message;
-            let still_applies = MessageMarker::BeamWithoutValue.is_in(message)
-                && !MessageMarker::NullMetric.is_in(message);
-            *message = match MessageMarker::NoBestYet.after(message) {
-                Some(rest) if still_applies => format!("{}{rest}", MessageMarker::JobWarning),
-                _ => String::new(),
-            };
+        if job.record().notes.when_best.is_some() {
+            job.record_mut().update_message_for_best();
         }
         job.sweep_mut().best = Some(new);
     }
@@ -189,9 +185,7 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
 /// What a beam printed in the place of its metric.
 fn printed(result: &Value, metric: &str) -> String {
     let Value::Object(fields) = result else {
-        return format!(
-            "{PRINTED} no JSON line with {metric}: print a JSON object on its own line to standard output"
-        );
+        return format!("{PRINTED} no JSON line with {metric}");
     };
     if let Some(value) = fields.get(metric) {
         if value.is_null() {
@@ -223,18 +217,20 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
         && job.record().message.is_empty()
         && job.sweep().is_none_or(|s| s.best.is_none())
     {
-        job.record_mut().message = format!(
-            "{no_best}beams timed out; replace `timeout` with `early_stop: {{after: {time}}}` to keep each beam's result so far",
-            no_best = MessageMarker::NoBestYet
+        let why = format!(
+            "beams timed out; replace `timeout` with `early_stop: {{after: {time}}}` to keep each beam's result so far"
         );
+        job.record_mut().set_no_best(&why, false);
     }
 }
 
 /// Says so where a beam had its time again after it may have saved what it had reached.
 pub(super) fn note_more_time(job: &mut JobDraft<'_>, index: u32) {
     if job.beam(index).is_some_and(|beam| beam.resumed) && job.record().message.is_empty() {
-        job.record_mut().message = format!(
+        let message = format!(
             "the time limit of beam {index} restarted with a later attempt: if it resumed from a checkpoint, it ran longer than the other beams"
         );
+        job.record_mut().set_message(message);
+        job.record_mut().attribute_message(index, RunNotes::NONE);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{JobId, JobState, MessageMarker, Name, NodeNo, Reason, TaskRef, TaskState};
+use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::best_of;
 use super::draft::Draft;
@@ -98,15 +98,18 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
     record.state = state;
     record.finished = Some(now);
     record.paused = false;
-    record.message = record
-        .message
-        .replacen(MessageMarker::NoBestYet.as_str(), "no best: ", 1);
+    record.update_message_for_finish();
     if state == JobState::Completed && completed < tasks && record.message.is_empty() {
-        record.message = format!("{} beams were skipped on request", tasks - completed);
+        record.set_message(format!(
+            "{} beams were skipped on request",
+            tasks - completed
+        ));
     }
-    let is_told = !record.message.is_empty() && !MessageMarker::JobWarning.starts(&record.message);
+    let is_told = !record.message.is_empty() && !record.notes.is_warning;
     if !is_told && state != JobState::Completed {
-        record.message = format!("{completed} of {tasks} tasks completed, {failed} failed");
+        record.set_message(format!(
+            "{completed} of {tasks} tasks completed, {failed} failed"
+        ));
         if let cancelled @ 1.. = tasks - completed - failed {
             record.message.push_str(&format!(", {cancelled} cancelled"));
         }
@@ -184,7 +187,7 @@ pub(super) fn cancel(d: &mut Draft<'_>, id: JobId, reason: Reason, message: Stri
     let Some(job) = d.job(id) else { return };
     let record = job.record_mut();
     record.cancel = Some(reason);
-    record.message = message;
+    record.set_message(message);
     for index in job.tasks_in(&[TaskState::Queued, TaskState::Retrying]) {
         if let Some(cell) = job.cell(index) {
             job.set(index, cell.ended(TaskState::Cancelled, Some(reason)));

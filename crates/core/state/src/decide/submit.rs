@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_spec::{ANYHOW, JobSpec};
-use prism_types::{JobId, JobState, Reason, Rejection};
+use prism_types::{JobId, JobNotes, JobState, Reason, Rejection};
 
 use super::draft::Draft;
 use super::{best_of, group, settle};
@@ -45,6 +45,7 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
     };
     let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
     keep_blobs(d, s);
+    let repeats = spec.sweep().and_then(|s| s.repeats());
     let record = JobRecord {
         id: s.id,
         state: JobState::Queued,
@@ -53,7 +54,11 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
         finished: None,
         paused: false,
         cancel: None,
-        message: spec.sweep().and_then(|s| s.repeats()).unwrap_or_default(),
+        notes: JobNotes {
+            repeats_points: repeats.is_some(),
+            ..JobNotes::default()
+        },
+        message: repeats.unwrap_or_default(),
         after: after.into_iter().collect(),
         waiting_for,
         seed: s.seed,
@@ -104,6 +109,7 @@ fn add_cancelled(d: &mut Draft<'_>, s: &Submission, record: JobRecord, dep: &Job
         finished: Some(d.now),
         cancel: Some(reason),
         message,
+        notes: JobNotes::default(),
         ..record
     };
     d.changes

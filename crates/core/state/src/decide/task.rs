@@ -2,8 +2,8 @@
 
 use prism_spec::JobSpec;
 use prism_types::{
-    ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunReport, StopCause,
-    TaskRef, TaskState, TimeMs,
+    ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunNote, RunReport,
+    StopCause, TaskRef, TaskState, TimeMs,
 };
 
 use super::draft::Draft;
@@ -143,15 +143,15 @@ pub(super) fn lost(
 }
 
 /// Whether its node lacked the path of a volume, and another is left to try. Nothing has run, so that uses up no retry.
-fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, detail: &str) -> bool {
-    let is_lacking =
-        |volume: &prism_spec::VolumeSpec| prism_types::is_missing_mount(detail, &volume.path);
+fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &RunReport) -> bool {
+    let is_lacking = |volume: &prism_spec::VolumeSpec| report.detail.contains(volume.path.as_str());
     let mut able = state.nodes().filter(|node| {
         node.is_open()
             && spec.resources.fits(&node.record.capacity)
             && crate::infeasible_reason(&node.record, spec).is_none()
     });
-    spec.volumes.iter().any(is_lacking)
+    report.notes.has(RunNote::MountMissing)
+        && spec.volumes.iter().any(is_lacking)
         && u32::from(cell.losses) < JobSpec::LOSSES_MAX
         && able.nth(usize::from(cell.losses) / 2 + 1).is_some()
 }
@@ -168,7 +168,7 @@ pub(super) fn failed(
     let (now, state) = (d.now, d.state);
     let Some(job) = d.job(id) else { return };
     let spec = &job.job.spec;
-    if why == Reason::StartFailed && may_find_volume(state, spec, cell, &record.report.detail) {
+    if why == Reason::StartFailed && may_find_volume(state, spec, cell, &record.report) {
         cell.losses += 1;
         return job.set(record.index, cell.retrying(why, now.after(Millis(0))));
     }
@@ -230,13 +230,20 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
             prism_spec::last_with(result.as_bytes(), &objective.metric).is_none()
         });
     let is_half = stages.is_some() && spec.checkpoints.is_some() || lacks_value;
-    let why = match job
+    let (note, why) = match job
         .sweep()
         .is_some_and(|sweep| sweep.finish == crate::Finish::Now)
     {
-        true => format!("it {} when its sweep finished", MessageMarker::BeamCutOff),
-        false => format!("it {} others", MessageMarker::BeamLagged),
+        true => (
+            RunNote::BeamCutOff,
+            format!("it {} when its sweep finished", MessageMarker::BeamCutOff),
+        ),
+        false => (
+            RunNote::BeamLagged,
+            format!("it {} others", MessageMarker::BeamLagged),
+        ),
     };
+    record.report.notes.insert(note);
     let detail = &mut record.report.detail;
     let between = if detail.is_empty() { "" } else { "; " };
     *detail = format!("{why}{between}{detail}");
@@ -282,7 +289,7 @@ fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
         (Reason::Signal, ExitStatus::Signal(n)) => {
             format!("killed by {}", prism_types::signal_text(n))
         }
-        (Reason::OutOfMemory, _) if MessageMarker::SharedMemoryLimit.is_in(&report.detail) => {
+        (Reason::OutOfMemory, _) if report.notes.has(RunNote::SharedMemoryLimit) => {
             "killed by a memory shortage".to_owned()
         }
         (Reason::OutOfMemory, _) => "hit its memory limit".to_owned(),

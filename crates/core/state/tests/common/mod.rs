@@ -369,6 +369,7 @@ pub fn success() -> RunReport {
         stdout_bytes: 3,
         stderr_bytes: 0,
         detail: String::new(),
+        notes: prism_types::RunNotes::NONE,
     }
 }
 

@@ -24,6 +24,7 @@ use prism_runtime::{InlineFile, Isolation, Launch, Limits, Program, Scratch};
 use prism_sys::filter::Instruction;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::sibling::Then;
+use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::table::Entry;
 use prism_sys::{creds, first, mounts};
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,7 @@ use crate::supervisor::BEYOND;
 use crate::template::Template;
 
 pub use plain::plain;
-pub use program::{DEFAULT_DIRECTORY, not_found, path_of, plan, why};
+pub use program::{DEFAULT_DIRECTORY, path_of, plan, why};
 
 /// What every child needs from the supervisor.
 #[derive(Clone, Copy)]
@@ -138,8 +139,8 @@ pub fn own_umask() -> u32 {
     *UMASK.get().unwrap_or(&0o022)
 }
 
-/// A step's failure, as text for the report.
-type Step<T> = Result<T, String>;
+/// The result of a setup step.
+type Step<T> = Result<T, StartError>;
 
 trait Named<T> {
     /// Names the step that failed.
@@ -148,8 +149,14 @@ trait Named<T> {
 
 impl<T, E: Display> Named<T> for Result<T, E> {
     fn step(self, what: impl Display) -> Step<T> {
-        self.map_err(|e| format!("{what}: {e}"))
+        self.map_err(|e| format!("{what}: {e}").into())
     }
+}
+
+/// Moves this process into new namespaces.
+fn unshare(ctx: &Context<'_>, kinds: i32) -> Step<()> {
+    process::unshare(ctx.proof, kinds)
+        .map_err(|e| StartError::new(StartErrorKind::Namespaces, format!("make namespaces: {e}")))
 }
 
 /// Runs the life of a child, and tells if it fails.
@@ -163,7 +170,7 @@ fn or_tell<T>(entry: &Entry, part: impl FnOnce() -> Step<T>) -> T {
     // A panic must not unwind into the supervisor's loop, of which this process is a copy.
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(part)) {
         Ok(Ok(done)) => return done,
-        Ok(Err(why)) => entry.failed(&why),
+        Ok(Err(why)) => entry.failed_with(&why),
         Err(_) => entry.failed("internal error: a panic while preparing the sandbox"),
     }
     process::exit(1)
@@ -315,7 +322,7 @@ fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<()> {
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
-    process::unshare(ctx.proof, UNSHARED).step("make namespaces")?;
+    unshare(ctx, UNSHARED)?;
     root::build(ctx, place, launch, &sources)?;
     mounts::set_hostname(&launch.hostname).step("set the host name")
 }

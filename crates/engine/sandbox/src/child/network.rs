@@ -31,7 +31,7 @@ pub fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &prism_runtime::Launc
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
     if launch.network().is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
-        process::unshare(ctx.proof, libc::CLONE_NEWNET).step("make namespaces")?;
+        super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
         let _read_only = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
     }

@@ -6,7 +6,6 @@ use std::io;
 use std::path::Path;
 
 use prism_runtime::{Launch, Program, Volume};
-use prism_types::MessageMarker;
 
 use super::{Named, Step, program};
 use crate::short_path;
@@ -62,7 +61,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
     if !short_path::is_one_word(Path::new(&work)) && program.argv.iter().any(names_it) {
         return Err(format!(
             "the command uses /work, which is {work:?} here, and a shell-safe link to it cannot be created in /tmp: use relative paths"
-        ));
+        ).into());
     }
     let pairs = program.env.iter();
     program.env = pairs
@@ -77,8 +76,8 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
 
 /// A volume for a process that sees the machine as it is: a link in its working directory. That it is to be read only binds nobody there.
 fn show(volume: &Volume, work: &Path) -> Step<()> {
-    let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
-    fs::metadata(&volume.path).step(named)?;
+    let failed = |e| super::volumes::source_error(&volume.path, e);
+    fs::metadata(&volume.path).map_err(failed)?;
     let Ok(beneath) = volume.at.strip_prefix(program::DEFAULT_DIRECTORY) else {
         let leads_there = || fs::canonicalize(&volume.at).is_ok_and(|real| real == volume.path);
         return match volume.at == volume.path || leads_there() {
@@ -87,12 +86,12 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
                 "cannot mount {} at {} for an unsandboxed process: use a path in the working directory",
                 volume.path.display(),
                 volume.at.display()
-            )),
+            ).into()),
         };
     };
     let at = work.join(beneath);
     if let Some(parent) = at.parent() {
-        fs::create_dir_all(parent).step(named)?;
+        fs::create_dir_all(parent).map_err(failed)?;
     }
     // It covers what was sent for its place, as in a sandbox; never what is beneath another volume, which is the machine's.
     let real = |path: &Path| fs::canonicalize(path).ok();
@@ -103,12 +102,12 @@ fn show(volume: &Volume, work: &Path) -> Step<()> {
         } else {
             fs::remove_file(&at)
         };
-        covered.step(named)?;
+        covered.map_err(failed)?;
     }
     match std::os::unix::fs::symlink(&volume.path, &at) {
         // After a restart.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && at.is_symlink() => Ok(()),
-        linked => linked.step(named),
+        linked => linked.map_err(failed),
     }
 }
 

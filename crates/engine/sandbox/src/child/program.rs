@@ -10,6 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path};
 
 use prism_runtime::{InlineFile, Program};
+use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::{process, stdio};
 use prism_types::MessageMarker;
 
@@ -35,7 +36,7 @@ pub fn directory(program: &Program) -> Cow<'_, str> {
 pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
     let dir = &*program.map_or(DEFAULT_DIRECTORY.into(), directory);
     if !dir.starts_with('/') {
-        return Err(format!("working directory {dir:?} is not absolute"));
+        return Err(format!("working directory {dir:?} is not absolute").into());
     }
     if std::env::set_current_dir(dir).is_err() {
         fs::DirBuilder::new()
@@ -57,10 +58,7 @@ fn write_file(file: &InlineFile) -> Step<()> {
     let path = Path::new(&file.path);
     let plain = path.components().all(|c| matches!(c, Component::Normal(_)));
     if !plain || file.path.is_empty() {
-        return Err(format!(
-            "file {:?} is outside the working directory",
-            file.path
-        ));
+        return Err(format!("file {:?} is outside the working directory", file.path).into());
     }
     if let Some(parent) = path.parent().filter(|p| !p.as_os_str().is_empty()) {
         fs::create_dir_all(parent).step(format_args!("create the directory of {:?}", file.path))?;
@@ -103,27 +101,31 @@ pub fn plan(program: &Program) -> Step<process::Plan> {
 }
 
 /// [`why`], in the process that tried it.
-pub fn why_here(program: &Program, error: &io::Error) -> String {
+pub fn why_here(program: &Program, error: &io::Error) -> StartError {
     let name = program.argv.first().map_or("", String::as_str);
     why((name, path_of(program)), Path::new(""), error)
 }
 
 /// Why a program could not be started, for people. Relative names are from `dir`; if that is empty, from where this process is.
-pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> String {
-    match error.raw_os_error() {
-        Some(libc::ENOENT) => missing(name, path, dir),
-        Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => format!(
-            "program is not executable: {name} is on a file system {noexec}; {}",
-            hints::ELSEWHERE,
-            noexec = MessageMarker::NoexecMount
-        ),
+pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> StartError {
+    let message = match error.raw_os_error() {
+        Some(libc::ENOENT) => return missing(name, path, dir),
+        Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => {
+            let message = format!(
+                "program is not executable: {name} is on a file system {noexec}; {}",
+                hints::ELSEWHERE,
+                noexec = MessageMarker::NoexecMount
+            );
+            return StartError::new(StartErrorKind::NoexecMount, message);
+        }
         Some(libc::EACCES) if is_closed_to_others(name, path, dir) => format!(
             "program is not executable: {name} must be accessible to all users to run in a sandbox: run chmod -R o+rX on its installation directory"
         ),
         Some(libc::EACCES) => format!("program is not executable: {name}"),
         Some(libc::ENOEXEC) => format!("not a program (no #! line and no known format): {name}"),
         _ => format!("start {name}: {error}"),
-    }
+    };
+    message.into()
 }
 
 /// Whether a program is a stranger's, who alone may run it or enter its folder, as after an installation under umask 027.
@@ -149,26 +151,27 @@ fn places<'a>(
 }
 
 /// The reason of a program that is not there.
-pub fn not_found(name: &str) -> String {
+fn not_found(name: &str) -> String {
     format!("{missing}{name}", missing = MessageMarker::ProgramNotFound)
 }
 
 /// What was not found: the program, or what it needs to be started.
-fn missing(name: &str, path: &str, from: &Path) -> String {
+fn missing(name: &str, path: &str, from: &Path) -> StartError {
+    let unresolved = |message| StartError::new(StartErrorKind::ProgramUnresolved, message);
     let found = |path| places(name, path, from).find(|at| at.symlink_metadata().is_ok());
     let Some(place) = found(path) else {
         let Some(usual) = found(DEFAULT_PATH) else {
-            return not_found(name);
+            return StartError::new(StartErrorKind::ProgramAbsent, not_found(name));
         };
         let unexpanded = match path.contains('$') {
             true => " (`$` is not expanded in environment variables)",
             false => "",
         };
         let folder = usual.parent().unwrap_or(&usual).display();
-        return format!(
+        return unresolved(format!(
             "{}; the configured PATH does not include {folder}{unexpanded}",
             not_found(name)
-        );
+        ));
     };
     let mut first = Vec::new();
     match fs::File::open(&place) {
@@ -182,27 +185,28 @@ fn missing(name: &str, path: &str, from: &Path) -> String {
                 .last()
                 .unwrap_or_default();
             let target = target.display();
-            return format!(
+            return unresolved(format!(
                 "{missing}{name} is a link to {target}, which does not exist",
                 missing = MessageMarker::ProgramNotFound
-            );
+            ));
         }
     }
     let line = first.split(|b| *b == b'\n').next().unwrap_or_default();
     let Some(interpreter) = line.strip_prefix(b"#!") else {
-        return format!("{name} was built for another system: its dynamic loader is missing");
+        return format!("{name} was built for another system: its dynamic loader is missing")
+            .into();
     };
     let interpreter = String::from_utf8_lossy(interpreter);
     if interpreter.ends_with('\r') {
         return format!(
             "{name} has Windows line endings (CR LF), which break its #! line: save it with LF line endings"
-        );
+        ).into();
     }
     let interpreter = interpreter.split_whitespace().next().unwrap_or_default();
-    format!(
+    unresolved(format!(
         "{missing}{interpreter}, which is the #! interpreter of {name}; a sandbox sees only the host's /usr or its image",
         missing = MessageMarker::ProgramNotFound
-    )
+    ))
 }
 
 /// Number of a descriptor that is kept until the exec.

@@ -43,10 +43,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
     let count = launch.laid_over().count() + image.len();
     // One more is kept for the skeleton.
     if count >= MAX_LAYERS {
-        return Err(format!(
-            "{count} layers exceed the limit of {}",
-            MAX_LAYERS - 1
-        ));
+        return Err(format!("{count} layers exceed the limit of {}", MAX_LAYERS - 1).into());
     }
     let layers = launch.laid_over().chain(image).map(|layer| {
         detach(ctx, layer, true, place).step(format_args!("mount layer {}", layer.display()))
@@ -164,7 +161,7 @@ fn upper(launch: &Launch) -> Step<()> {
     for (dir, mode) in ALWAYS.iter().chain(more) {
         match fs::DirBuilder::new().mode(*mode).create(dir) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(format!("create {dir} in the scratch space: {e}"));
+                return Err(format!("create {dir} in the scratch space: {e}").into());
             }
             _ => {}
         }
@@ -253,9 +250,9 @@ fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sour
     }
     mounted.map_err(|e| match e.raw_os_error() {
         Some(libc::EINVAL) if on_disk => {
-            "the data directory's file system does not support overlayfs; in a container, put it on a volume (prismd --data-dir; prismctl doctor shows the path)".to_owned()
+            "the data directory's file system does not support overlayfs; in a container, put it on a volume (prismd --data-dir; prismctl doctor shows the path)".into()
         }
-        _ => format!("mount the root overlay: {e}"),
+        _ => format!("mount the root overlay: {e}").into(),
     })
 }
 
@@ -285,7 +282,7 @@ fn real_directory(name: &str) -> Step<()> {
     if meta.is_dir() {
         Ok(())
     } else {
-        Err(format!("/{name} of the image is not a directory"))
+        Err(format!("/{name} of the image is not a directory").into())
     }
 }
 

@@ -96,7 +96,7 @@ fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
 }
 
 fn number(text: &str, what: &str) -> Step<u32> {
-    text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535"))
+    text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
 }
 
 impl User {

@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
 use prism_sys::mounts::{self, Tree};
+use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
 
 use super::program::DEFAULT_DIRECTORY;
@@ -28,21 +29,21 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
     let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
     let mut sources = Vec::new();
     for volume in launch.volumes() {
-        let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
-        let found = fs::metadata(&volume.path).step(named)?;
+        let failed = |e| source_error(&volume.path, e);
+        let found = fs::metadata(&volume.path).map_err(failed)?;
         if ctx.template.owners != Owners::Same {
             check_owner(&volume, &found)?;
         }
-        let top = fs::canonicalize(&volume.path).step(named)?;
+        let top = fs::canonicalize(&volume.path).map_err(failed)?;
         crate::host_mounts::demand_beneath(&top);
-        let mut tree = mounts::clone_tree(&volume.path, true).step(named)?;
+        let mut tree = mounts::clone_tree(&volume.path, true).map_err(failed)?;
         match tree.restrict(volume.read_only, ids) {
             Ok(()) => sources.push(Source {
                 tree,
                 is_folder: found.is_dir(),
                 volume,
             }),
-            Err(refused) if ids.is_none() => return Err(refused).step(named),
+            Err(refused) if ids.is_none() => return Err(failed(refused)),
             // One file system that maps no ids must not take them from the others.
             Err(_) => {
                 let beneath = mounted_beneath(&volume, &top, launch)?;
@@ -55,13 +56,19 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
     Ok(sources)
 }
 
+/// The failure to mount the host path of a volume.
+pub(super) fn source_error(path: &Path, error: io::Error) -> StartError {
+    let kind = match error.kind() {
+        io::ErrorKind::NotFound => StartErrorKind::MountMissing,
+        _ => StartErrorKind::Other,
+    };
+    let message = format!("{}{}: {error}", MessageMarker::MountSource, path.display());
+    StartError::new(kind, message)
+}
+
 /// The mounts beneath a volume, upper ones first, each as a volume.
 fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Volume>> {
-    let mut points = mounts::beneath(top).step(format_args!(
-        "{}{}",
-        MessageMarker::MountSource,
-        top.display()
-    ))?;
+    let mut points = mounts::beneath(top).map_err(|e| source_error(top, e))?;
     points.sort();
     points.dedup();
     let mut parts = Vec::new();
@@ -88,12 +95,12 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
 }
 
 fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {
-    let named = format_args!("{}{}", MessageMarker::MountSource, volume.path.display());
-    let found = fs::metadata(&volume.path).step(named)?;
-    let mut tree = mounts::clone_tree(&volume.path, false).step(named)?;
+    let failed = |e| source_error(&volume.path, e);
+    let found = fs::metadata(&volume.path).map_err(failed)?;
+    let mut tree = mounts::clone_tree(&volume.path, false).map_err(failed)?;
     if let Err(refused) = tree.restrict(volume.read_only, ids) {
         check_unmapped(&volume, &found, &refused)?;
-        tree.restrict(volume.read_only, None).step(named)?;
+        tree.restrict(volume.read_only, None).map_err(failed)?;
     }
     Ok(Source {
         tree,
@@ -111,7 +118,7 @@ fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
     Err(format!(
         "cannot mount {}: it belongs to ID {id}, and sandboxes started by root only map IDs below {IDS}: run as its owner or with `isolation: none`",
         volume.path.display()
-    ))
+    ).into())
 }
 
 /// Where no ids are mapped, a task is one of all the others to the files.
@@ -128,7 +135,7 @@ fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) ->
     };
     Err(format!(
         "cannot mount {path}: {why} tasks started by root {cannot}: run as a non-root user or with `isolation: none`, or {way}"
-    ))
+    ).into())
 }
 
 /// Whether everybody may read it.

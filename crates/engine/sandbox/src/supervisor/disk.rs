@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use prism_runtime::{Launch, Scratch};
 use prism_sys::process::{self, Fork};
 use prism_sys::table::{self, Entry, State};
-use prism_types::{Millis, RunId, StopCause};
+use prism_types::{Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
 use super::limits::size;
@@ -319,7 +319,7 @@ impl Supervisor {
         for each in self.inner(index).chain([index]).collect::<Vec<_>>() {
             if let Some(run) = self.run(each) {
                 run.ending.get_or_insert(StopCause::DiskExceeded);
-                run.trouble = Some(over.to_owned());
+                run.trouble = Some((RunNotes::NONE, over.to_owned()));
             }
         }
         self.end(index, StopCause::DiskExceeded, Millis(0));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process::Ended;
 use prism_sys::table::State;
-use prism_types::{GRACE, MessageMarker, Millis, RunId, RunReport, StopCause};
+use prism_types::{GRACE, Millis, RunId, RunNote, RunNotes, RunReport, StopCause};
 
 use super::limits;
 use super::output::{Flow, Segments, Stream};
@@ -35,7 +35,7 @@ impl Supervisor {
             }
             let apart = self.run(index).and_then(|run| run.apart.take());
             if let Some(why) = apart.and_then(|apart| apart.failure()) {
-                self.table[index].failed(&why);
+                self.table[index].failed_with(&why);
             }
             // What it told before it ended comes first. A task's end may be on its way; that of others is their process's.
             let told = matches!(self.table[index].state(), State::Ended { .. });
@@ -108,6 +108,7 @@ impl Supervisor {
             .note_ended(&run.id, run.since.elapsed(), out.max(err));
         let mut report = self.report(index, &mut run, ended);
         self.name_full_disk(&run, &mut report);
+        let start_error = self.table[index].failure_kind();
         self.free.push(index);
         if let Some(slot) = run.slot.take() {
             if let Some(mut sandbox) = run.reusable.take() {
@@ -122,8 +123,8 @@ impl Supervisor {
             }
         }
         if let Kind::Exec(parent) = run.kind {
-            let tells_of_kill = MessageMarker::ProcessKilled.is_in(&report.detail)
-                && self.may_be_victim(&run, &report);
+            let tells_of_kill =
+                report.notes.has(RunNote::ProcessKilled) && self.may_be_victim(&run, &report);
             if report.cause == StopCause::OutOfMemory || tells_of_kill {
                 self.blame_no_other(parent);
             }
@@ -136,7 +137,7 @@ impl Supervisor {
             super::output_backlog::make_room(&run);
         }
         let (id, sandbox) = (run.id, run.kind == Kind::Sandbox);
-        self.tell_of(observed, unsaved);
+        self.tell_of(observed, start_error, unsaved);
         if sandbox {
             self.exec_early(id);
         }
@@ -455,8 +456,10 @@ impl Supervisor {
     }
 }
 
-fn note_trouble(note: &mut Option<String>, stream: &Stream) {
+fn note_trouble(note: &mut Option<(RunNotes, String)>, stream: &Stream) {
     if note.is_none() {
-        *note = stream.trouble().map(str::to_owned);
+        *note = stream
+            .trouble()
+            .map(|why| (RunNote::NotSaved.into(), why.to_owned()));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use prism_runtime::BootMs;
-use prism_types::{LEASE_KILL, Millis, RunId, RunReport, StopCause};
+use prism_types::{LEASE_KILL, Millis, RunId, RunNotes, RunReport, StopCause};
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
     timerfd_create, timerfd_settime,
@@ -185,7 +185,7 @@ impl Supervisor {
             if let Some(run) = self.run(index)
                 && run.ending.is_none()
             {
-                run.trouble = Some(why());
+                run.trouble = Some((RunNotes::NONE, why()));
             }
             self.end(index, StopCause::LeaseExpired, Millis(0));
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process;
 use prism_sys::table::State;
-use prism_types::MessageMarker;
+use prism_types::{MessageMarker, RunNote};
 
 use super::killing::orphans_of;
 use super::run::Kind;
@@ -78,7 +78,8 @@ impl Supervisor {
             }
             return;
         }
-        run.trouble.get_or_insert(told(&rest));
+        run.trouble
+            .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
         for pid in rest {
             let _ = process::kill(pid.cast_signed(), libc::SIGTERM);
         }

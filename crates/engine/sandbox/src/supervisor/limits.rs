@@ -1,6 +1,6 @@
 //! Describes the limits that a run hit and its usage in the run report.
 
-use prism_types::{ExitStatus, MessageMarker, MilliCpu, Millis, RunReport, StopCause};
+use prism_types::{ExitStatus, MessageMarker, MilliCpu, Millis, RunNote, RunReport, StopCause};
 
 use super::output::Stream;
 use super::run::{Kind, Run};
@@ -29,25 +29,25 @@ pub fn name_them(
     (memory, pids, files): (u64, u32, Files),
     has_groups: bool,
 ) {
-    let mut notes = Vec::new();
-    if !report.detail.is_empty() {
-        notes.push(std::mem::take(&mut report.detail));
-    }
     if let (StopCause::Timeout, Some(limit)) = (report.cause, run.limits.timeout) {
-        notes.push(format!("exceeded its time limit of {limit}"));
+        report.add_detail(&format!("exceeded its time limit of {limit}"));
     }
     if run.outlived_grace {
-        notes.push(MessageMarker::GraceExceeded.to_string());
+        report.add_note(
+            RunNote::GraceExceeded,
+            MessageMarker::GraceExceeded.as_str(),
+        );
     }
-    notes.extend(SharedLimits::told(run.hits, report));
+    SharedLimits::add_notes(run.hits, report);
     let is_of_others = outcome.out_of_memory && outcome.within_limit;
     if report.cause == StopCause::OutOfMemory && is_of_others {
-        notes.push(format!(
+        let why = format!(
             "the node, account or container {ran_out} of memory; this run used {} of its {} limit",
             size(report.memory_peak),
             size(memory),
             ran_out = MessageMarker::SharedMemoryLimit
-        ));
+        );
+        report.add_note(RunNote::SharedMemoryLimit, &why);
     } else if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
@@ -55,27 +55,47 @@ pub fn name_them(
             true => "; all processes in the sandbox share that limit (--memory)",
             false => "",
         };
-        notes.push(format!("limit {}, peak {peak}{others}", size(memory)));
+        report.add_detail(&format!("limit {}, peak {peak}{others}", size(memory)));
     } else if outcome.out_of_memory {
-        notes.push(format!(
+        let why = format!(
             "{killed}; the limit is {}",
             size(memory),
             killed = MessageMarker::ProcessKilled
-        ));
+        );
+        report.add_note(RunNote::ProcessKilled, &why);
     }
     let limit = run.limits.memory.0;
     let reached = outcome.peak.is_some_and(|peak| peak >= limit - limit / 100);
     if limit > 0 && reached && report.cause == StopCause::Timeout {
         // Short of the end, the kernel has a run read its own program from disk over and over. For any other end it says nothing: files
         // that were read fill it too.
-        notes.push(format!("its memory reached the limit of {}", size(limit)));
+        report.add_detail(&format!("its memory reached the limit of {}", size(limit)));
     }
-    notes.extend(run.thrashing.told());
+    if let Some(why) = run.thrashing.told() {
+        report.add_detail(&why);
+    }
+    name_process_limits(report, run, outcome, pids);
+    let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
+    let throttled =
+        held_back(report, run.limits.cpu).or_else(|| held_back_at_times(run, report.wall));
+    if let Some(why) = throttled.filter(|_| grouped) {
+        report.add_detail(&why);
+    }
+    if let Some(why) = refused_memory(report, memory).filter(|_| !has_groups) {
+        report.add_note(RunNote::MaybeMissing, &why);
+    }
+    if let Some(why) = files.told(report, memory) {
+        report.add_detail(&why);
+    }
+    for why in run.cut.iter().flatten() {
+        report.add_detail(why);
+    }
+}
+
+fn name_process_limits(report: &mut RunReport, run: &Run, outcome: Outcome, pids: u32) {
     if run.had_all_pids {
-        notes.push(format!(
-            "the limit of {pids} {}",
-            MessageMarker::ProcessLimit
-        ));
+        let why = format!("the limit of {pids} {}", MessageMarker::ProcessLimit);
+        report.add_note(RunNote::ProcessLimit, &why);
     }
     if outcome.pids_refused > 0 {
         let limit = match run.limits.pids {
@@ -86,19 +106,12 @@ pub fn name_them(
             1 => "once".to_owned(),
             n => format!("{n} times"),
         };
-        notes.push(format!("{limit} {} {times}", MessageMarker::ProcessLimit));
-        notes.extend(shared_process_limit(pids.into()));
+        let why = format!("{limit} {} {times}", MessageMarker::ProcessLimit);
+        report.add_note(RunNote::ProcessLimit, &why);
+        if let Some(why) = shared_process_limit(pids.into()) {
+            report.add_note(RunNote::SharedProcessLimit, &why);
+        }
     }
-    let grouped = run.slot.as_ref().is_some_and(|slot| slot.group.is_some());
-    notes.extend(
-        held_back(report, run.limits.cpu)
-            .or_else(|| held_back_at_times(run, report.wall))
-            .filter(|_| grouped),
-    );
-    notes.extend(refused_memory(report, memory).filter(|_| !has_groups));
-    notes.extend(files.told(report, memory));
-    notes.extend(run.cut.iter().flatten().cloned());
-    report.detail = notes.join("; ");
 }
 
 /// The kernel also counts a refused fork against a run when a parent cgroup has less room than `pids`.

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use prism_runtime::{Image, Isolation, Program};
 
 use super::shortage::Asked;
-use crate::child;
 
 /// The working directory of runs, where files that are sent lie.
 const WORK: &str = "/work";
 
-/// The reason of a run that did not start, with what helps if its program was not sent, or is out of its sight.
+/// Extends `why`, the message for an absent program, with advice if the program was not uploaded or
+/// is not visible in the sandbox.
 pub fn explained(asked: &Asked, why: &str) -> Option<String> {
     let (program, isolation, has_image) = match asked {
         Asked::Launch(launch) => {
@@ -20,10 +20,7 @@ pub fn explained(asked: &Asked, why: &str) -> Option<String> {
         Asked::Exec(exec, _) => (&exec.program, Isolation::Sandboxed, false),
         Asked::Stopped | Asked::Returned => return None,
     };
-    let name = program.argv.first()?;
-    if why != child::not_found(name) {
-        return None;
-    }
+    let name = prism_types::split_user(&program.argv).1.first()?;
     let is_task = matches!(asked, Asked::Launch(_));
     if is_sent(program, name) {
         let sent = match is_task {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use prism_runtime::{Observed, Volume};
 use prism_sys::beneath::remove_tree;
+use prism_sys::start_error::StartErrorKind;
 use rustix::event::epoll::EventFlags;
 
 use super::output::Segments;
@@ -72,8 +73,13 @@ pub(super) fn make_room(run: &Run) {
 
 impl Supervisor {
     /// Tells of a run that is over once its output is on the disk.
-    pub(super) fn tell_of(&mut self, run: Observed, unsaved: Vec<Segments>) {
-        let Some(run) = self.begins_later(run) else {
+    pub(super) fn tell_of(
+        &mut self,
+        run: Observed,
+        start_error: StartErrorKind,
+        unsaved: Vec<Segments>,
+    ) {
+        let Some(run) = self.begins_later(run, start_error) else {
             return;
         };
         if unsaved.is_empty() {

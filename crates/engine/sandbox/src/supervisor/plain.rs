@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use prism_runtime::{Launch, Program, Scratch};
+use prism_sys::start_error::StartError;
 use prism_sys::table::Entry;
 use prism_sys::vfork::{Setup, Start, Step};
 use prism_types::Bytes;
@@ -37,7 +38,7 @@ impl Apart {
     }
 
     /// Why it could not begin, if so.
-    pub fn failure(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<StartError> {
         let (step, error) = self.start.failure()?;
         let what = match step {
             Step::Join => "join the cgroup",
@@ -52,7 +53,7 @@ impl Apart {
                 ));
             }
         };
-        Some(format!("{what}: {error}"))
+        Some(format!("{what}: {error}").into())
     }
 }
 

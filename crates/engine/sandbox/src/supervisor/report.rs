@@ -1,8 +1,9 @@
 //! Builds the report of a finished run.
 
 use prism_sys::process::Ended;
+use prism_sys::start_error::StartErrorKind;
 use prism_sys::table::State;
-use prism_types::{ExitStatus, Millis, RunReport, StopCause};
+use prism_types::{ExitStatus, Millis, RunNote, RunNotes, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::disk::Account;
@@ -17,6 +18,7 @@ impl Supervisor {
     pub(super) fn report(&self, index: usize, run: &mut Run, ended: Ended) -> RunReport {
         let told = self.table[index].state();
         let (outcome, limit) = (self.outcome(run), run.limits.memory.0);
+        let (notes, detail) = run.trouble.take().unwrap_or_default();
         let mut report = RunReport {
             exit: exit_status(ended.status),
             cause: run.ending.unwrap_or(StopCause::None),
@@ -26,7 +28,8 @@ impl Supervisor {
             memory_peak: own_peak(outcome, ended.peak.max(run.inner_peak), limit),
             stdout_bytes: run.stream_bytes[0],
             stderr_bytes: run.stream_bytes[1],
-            detail: run.trouble.take().unwrap_or_default(),
+            detail,
+            notes,
         };
         let mut largest = 0;
         match told {
@@ -49,6 +52,7 @@ impl Supervisor {
                 report.exit = ExitStatus::Unknown;
                 report.cause = StopCause::StartFailed;
                 report.detail = why;
+                report.notes = start_notes(self.table[index].failure_kind());
                 return report;
             }
             State::Preparing | State::Running(_) => {}
@@ -88,14 +92,14 @@ impl Supervisor {
         }
         if report.cause == StopCause::None && run.phase == Phase::Starting {
             report.cause = StopCause::StartFailed;
-            report.detail = "killed during startup".into();
+            report.replace_detail("killed during startup".into());
         }
         if report.cause == StopCause::None
             && (unhappy || own)
             && let Some(over) = run.account.as_ref().and_then(Account::over)
         {
             report.cause = StopCause::DiskExceeded;
-            report.detail = over;
+            report.replace_detail(over);
         }
         let ends = [
             ExitStatus::Signal(libc::SIGXFSZ),
@@ -108,11 +112,14 @@ impl Supervisor {
             && let Some(account) = &run.account
         {
             report.cause = StopCause::DiskExceeded;
-            report.detail = account.too_long();
+            report.replace_detail(account.too_long());
         }
 
-        if run.kind == Kind::Plain && report.detail.is_empty() {
-            report.detail = hints::of_status(report.exit, &self.home.dir).unwrap_or_default();
+        if run.kind == Kind::Plain
+            && report.detail.is_empty()
+            && let Some(why) = hints::of_status(report.exit, &self.home.dir)
+        {
+            report.add_note(RunNote::NoexecMount, &why);
         }
     }
 
@@ -152,6 +159,17 @@ impl Supervisor {
             .as_ref()
             .and_then(|slot| slot.group.as_ref())
             .map_or_else(Outcome::default, |group| driver.outcome(group))
+    }
+}
+
+fn start_notes(kind: StartErrorKind) -> RunNotes {
+    match kind {
+        StartErrorKind::ProgramAbsent | StartErrorKind::ProgramUnresolved => {
+            RunNote::ProgramNotFound.into()
+        }
+        StartErrorKind::NoexecMount => RunNote::NoexecMount.into(),
+        StartErrorKind::MountMissing => RunNote::MountMissing.into(),
+        StartErrorKind::Namespaces | StartErrorKind::Other => RunNotes::NONE,
     }
 }
 

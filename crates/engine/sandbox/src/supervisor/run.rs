@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use prism_runtime::{Limits, Observed};
 use prism_sys::process::Ended;
-use prism_types::{Millis, RunId, StopCause, TimeMs};
+use prism_types::{Millis, RunId, RunNotes, StopCause, TimeMs};
 
 use super::cpu_pinning::Crowding;
 use super::disk::Account;
@@ -118,7 +118,7 @@ pub struct Run {
     /// What is to be told of output that was not kept.
     pub cut: [Option<String>; 2],
     /// Whether the output could not be kept, and why; or why it was ended.
-    pub trouble: Option<String>,
+    pub trouble: Option<(RunNotes, String)>,
     /// Whether it ends without processes that could not be killed.
     pub has_survivors: bool,
     /// Whether it was seen at its limit of processes, where no group counts refusals.

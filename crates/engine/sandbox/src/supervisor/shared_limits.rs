@@ -1,7 +1,7 @@
 //! Attributes OOM kills and failed forks in an enclosing cgroup to the runs active at the time,
 //! because the kernel does not count them per run.
 
-use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause};
+use prism_types::{ExitStatus, MessageMarker, RunNote, RunReport, StopCause};
 
 use super::limits::size;
 use super::state::Supervisor;
@@ -43,9 +43,8 @@ impl SharedLimits {
         }
     }
 
-    /// What a report says of them.
-    pub fn told(hits: Hits, report: &RunReport) -> Vec<String> {
-        let mut notes = Vec::new();
+    /// Adds the shared limits that were hit to a report.
+    pub fn add_notes(hits: Hits, report: &mut RunReport) {
         let whose = || match crate::in_container() {
             true => "this container",
             false => "this account or service",
@@ -56,13 +55,17 @@ impl SharedLimits {
                 Some(limit) => format!("the {} of memory available to {}", size(limit), whose()),
                 None => "the node's memory".to_owned(),
             };
-            notes.push(match report.cause {
+            let why = match report.cause {
                 StopCause::OutOfMemory => format!("{memory} {}", MessageMarker::SharedMemoryLimit),
                 _ => format!(
                     "{memory} ran out and the kernel killed a process; if it belonged to this run, some results {may_be_missing}",
                     may_be_missing = MessageMarker::MaybeMissing
                 ),
-            });
+            };
+            report.add_note(RunNote::SharedMemoryLimit, &why);
+            if report.cause != StopCause::OutOfMemory {
+                report.notes.insert(RunNote::MaybeMissing);
+            }
         }
         let failed = report.exit != ExitStatus::Code(0);
         if hits.refused
@@ -73,12 +76,12 @@ impl SharedLimits {
                 true => MessageMarker::ContainerLimit.to_string(),
                 false => format!("account {}", MessageMarker::AccountLimit),
             };
-            notes.push(format!(
+            let why = format!(
                 "the limit of {limit} {} for this {was_hit}",
                 MessageMarker::AnyProcessLimit
-            ));
+            );
+            report.add_note(RunNote::SharedProcessLimit, &why);
         }
-        notes
     }
 }
 

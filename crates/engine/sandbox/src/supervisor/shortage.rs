@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use prism_runtime::{Exec, Launch, Observed};
-use prism_types::{MessageMarker, RunId, RunReport, StopCause};
+use prism_sys::start_error::StartErrorKind;
+use prism_types::{MessageMarker, RunId, RunNote, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::missing_program;
@@ -51,14 +52,14 @@ pub enum Lack {
 
 impl Lack {
     /// What a failure was for want of, by the kernel's number in its text, which may come from another process.
-    fn of(why: &str) -> Option<Self> {
+    fn of(kind: StartErrorKind, why: &str) -> Option<Self> {
         let (_, number) = why.rsplit_once("(os error ")?;
         match number.split(')').next()?.parse().ok()? {
             libc::EAGAIN => Some(Self::Processes),
             libc::EMFILE | libc::ENFILE => Some(Self::Files),
             libc::ENOMEM => Some(Self::Memory),
             // Elsewhere it is a disk that is full.
-            libc::ENOSPC if why.starts_with("make namespaces") => Some(Self::Namespaces),
+            libc::ENOSPC if kind == StartErrorKind::Namespaces => Some(Self::Namespaces),
             _ => None,
         }
     }
@@ -156,7 +157,7 @@ impl Supervisor {
 
     /// A launch failed before it had a process.
     pub(super) fn not_launched(&mut self, launch: Launch, held: bool, why: String) {
-        let lack = Lack::of(&why);
+        let lack = Lack::of(StartErrorKind::Other, &why);
         if lack == Some(Lack::Files) {
             // Those that are ready for others have some.
             self.slots.clear(self.driver.as_deref());
@@ -166,19 +167,25 @@ impl Supervisor {
         }
         self.queue.over(&launch.id);
         self.release();
-        let why = lack.map_or(why.clone(), |lack| self.explained(lack, &why));
-        self.refuse(launch.id, launch.logs, RunReport::not_started(now(), why));
+        let mut report = RunReport::not_started(now(), why);
+        if let Some(lack) = lack {
+            self.explain_shortage(lack, &mut report);
+        }
+        self.refuse(launch.id, launch.logs, report);
     }
 
     /// A program for a sandbox failed before it had a process.
     pub(super) fn not_executed(&mut self, exec: Exec, why: String) {
-        let lack = Lack::of(&why);
+        let lack = Lack::of(StartErrorKind::Other, &why);
         if lack.is_some() && self.waits() {
             self.shortage.programs = true;
             return self.early.push(exec);
         }
-        let why = lack.map_or(why.clone(), |lack| self.explained(lack, &why));
-        self.refuse(exec.id, exec.logs, RunReport::not_started(now(), why));
+        let mut report = RunReport::not_started(now(), why);
+        if let Some(lack) = lack {
+            self.explain_shortage(lack, &mut report);
+        }
+        self.refuse(exec.id, exec.logs, report);
     }
 
     /// Lets what waits be tried again, if that is due: programs for sandboxes here, runs by [`Supervisor::launch_queued`].
@@ -199,7 +206,11 @@ impl Supervisor {
     }
 
     /// Looks at what is over before it is told: `None` if it never began, and is to begin later or goes back to the daemon.
-    pub(super) fn begins_later(&mut self, mut over: Observed) -> Option<Observed> {
+    pub(super) fn begins_later(
+        &mut self,
+        mut over: Observed,
+        kind: StartErrorKind,
+    ) -> Option<Observed> {
         let asked = self.shortage.asked.remove(&over.id);
         if matches!(asked, Some(Asked::Returned)) {
             self.tell_returned(over.id);
@@ -216,22 +227,25 @@ impl Supervisor {
             return Some(over);
         };
         // Memory and files of its own are a child's own limits.
-        let lack = Lack::of(&report.detail).filter(|lack| match lack {
+        let lack = Lack::of(kind, &report.detail).filter(|lack| match lack {
             Lack::Processes | Lack::Namespaces => true,
             Lack::Files | Lack::Memory => false,
         });
         let Some(lack) = lack else {
-            if let Some(why) = missing_program::explained(&asked, &report.detail) {
+            if kind == StartErrorKind::ProgramAbsent
+                && let Some(why) = missing_program::explained(&asked, &report.detail)
+            {
                 report.detail = why;
             }
             return Some(over);
         };
         if matches!(asked, Asked::Stopped) {
             report.cause = StopCause::Requested;
-            NOT_STARTED.clone_into(&mut report.detail);
+            report.replace_detail(NOT_STARTED.to_owned());
             return Some(over);
         }
         if self.is_at_own_limit(&asked) {
+            report.notes.insert(RunNote::StartProcessLimit);
             report.detail = format!(
                 "{}: this sandbox has reached its limit of {processes}; stop some, or create a sandbox with a higher `pids` limit",
                 step_of(&report.detail),
@@ -244,7 +258,7 @@ impl Supervisor {
             Asked::Exec(..) | Asked::Stopped | Asked::Returned => true,
         };
         if !in_time || !self.waits() {
-            report.detail = self.explained(lack, &report.detail);
+            self.explain_shortage(lack, report);
             return Some(over);
         }
         // Its time is to run from its next beginning.
@@ -273,7 +287,7 @@ impl Supervisor {
     }
 
     /// The reason of what is not tried again: whose limit it is, and what to do.
-    fn explained(&self, lack: Lack, why: &str) -> String {
+    fn explain_shortage(&self, lack: Lack, report: &mut RunReport) {
         let limit = match lack {
             Lack::Processes => match self.most_processes() {
                 Some(most) if self.processes().0 >= most - most / 4 => format!(
@@ -294,7 +308,10 @@ impl Supervisor {
             Lack::Memory => "this node does not have enough free memory".to_owned(),
             Lack::Namespaces => hints::NO_MORE_NAMESPACES.to_owned(),
         };
-        format!("{}: {limit}", step_of(why))
+        report.detail = format!("{}: {limit}", step_of(&report.detail));
+        if lack == Lack::Processes {
+            report.notes.insert(RunNote::StartProcessLimit);
+        }
     }
 }
 
@@ -305,15 +322,15 @@ fn step_of(why: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::Lack;
+    use super::{Lack, StartErrorKind};
 
     #[test]
     fn only_what_others_give_back_is_waited_for() {
-        let of = |error, step| {
-            Lack::of(&format!(
-                "{step}: {}",
-                std::io::Error::from_raw_os_error(error)
-            ))
+        let of = |error, kind| {
+            Lack::of(
+                kind,
+                &format!("any step: {}", std::io::Error::from_raw_os_error(error)),
+            )
         };
         for (error, lack) in [
             (libc::EAGAIN, Some(Lack::Processes)),
@@ -323,9 +340,12 @@ mod tests {
             (libc::ENOSPC, Some(Lack::Namespaces)),
             (libc::EPERM, None),
         ] {
-            assert_eq!(of(error, "make namespaces"), lack);
+            assert_eq!(of(error, StartErrorKind::Namespaces), lack);
         }
-        assert_eq!(of(libc::ENOSPC, "write file \"a\""), None);
-        assert_eq!(Lack::of("program not found: x"), None);
+        assert_eq!(of(libc::ENOSPC, StartErrorKind::Other), None);
+        assert_eq!(
+            Lack::of(StartErrorKind::ProgramAbsent, "program not found: x"),
+            None
+        );
     }
 }

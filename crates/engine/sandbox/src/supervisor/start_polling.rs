@@ -81,7 +81,7 @@ impl Supervisor {
         if let Some(why) = run.apart.take().and_then(|apart| apart.failure()) {
             // What comes of it is told by its end.
             run.look = None;
-            self.table[index].failed(&why);
+            self.table[index].failed_with(&why);
         } else if self.table[index].state() == State::Preparing {
             self.begin(index, 0);
         }

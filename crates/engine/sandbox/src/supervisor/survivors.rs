@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use prism_sys::process::Ended;
-use prism_types::MessageMarker;
+use prism_types::{MessageMarker, RunNote};
 
 use super::state::{Alarm, Supervisor};
 use crate::procfs;
@@ -43,7 +43,7 @@ impl Supervisor {
         let told = told(&survivors);
         let _the_report_has_it = note(&self.home.dir, &told);
         let Some(run) = self.run(index) else { return };
-        run.trouble = Some(told);
+        run.trouble = Some((RunNote::ForeignOwner.into(), told));
         run.has_survivors = true;
         let unreaped = Ended {
             pid,

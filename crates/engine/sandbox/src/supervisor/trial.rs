@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use prism_runtime::{Capability, Image, Isolation, Launch, Limits, ON_DISK, Program, Scratch};
 use prism_sys::beneath::remove_tree;
 use prism_sys::process::{self, Fork};
+use prism_sys::start_error::StartErrorKind;
 use prism_sys::table::State;
 use prism_types::{Bytes, MilliCpu, RunId};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -28,6 +29,42 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SCRIPT: &str = "set -e
 grep -q sent sent/file; echo more >> sent/file
 mkdir one two; echo x > one/file; chmod 750 one/file; mv one/file two/file; mv two /tmp/two; rm -r /tmp/two";
+
+/// Why the test sandbox failed, with advice if the cause is known.
+struct TrialFailure {
+    message: String,
+    advice: Option<&'static str>,
+}
+
+impl TrialFailure {
+    fn of_start(kind: StartErrorKind, message: String) -> Self {
+        let lacks_shell = matches!(
+            kind,
+            StartErrorKind::ProgramAbsent | StartErrorKind::ProgramUnresolved
+        );
+        let advice = lacks_shell.then_some(hints::NO_TOOLS);
+        Self { message, advice }
+    }
+
+    /// Classifies what the shell printed on standard error.
+    fn of_shell(stderr: &str) -> Self {
+        let message = stderr.trim().replace('\n', "; ");
+        let advice = match message.contains("not found") {
+            true => Some(hints::NO_TOOLS),
+            false => message.starts_with("/bin/sh: ").then_some(hints::NO_FILES),
+        };
+        Self { message, advice }
+    }
+}
+
+impl From<String> for TrialFailure {
+    fn from(message: String) -> Self {
+        Self {
+            message,
+            advice: None,
+        }
+    }
+}
 
 impl Supervisor {
     /// What works here. Once sandboxes do, that is remembered, because nothing else happens here while it is tried.
@@ -52,12 +89,9 @@ impl Supervisor {
         let [memory, disk] = ["memory", "disk"].map(|on| self.try_sandbox(on == "disk"));
         let parts = probe::all(parts, groups);
         let works = memory.is_ok();
-        let lost = match &memory {
-            Err(why) if why.contains("not found") => hints::NO_TOOLS.to_owned(),
-            Err(why) if why.starts_with("/bin/sh: ") => hints::NO_FILES.to_owned(),
-            Err(why) if why == hints::NO_KEY => hints::NO_KEY_ADVICE.to_owned(),
-            _ => hints::no_sandbox(),
-        };
+        let advice = memory.as_ref().err().and_then(|failure| failure.advice);
+        let lost = advice.map_or_else(hints::no_sandbox, str::to_owned);
+        let [memory, disk] = [memory, disk].map(|tried| tried.map_err(|failure| failure.message));
         let mut all = vec![capability("sandbox", true, memory, &lost)];
         if !works && hints::is_noexec(&self.home.dir) {
             all.push(no_programs(&self.home.dir));
@@ -98,9 +132,12 @@ impl Supervisor {
     }
 
     /// Makes a sandbox, with its files in memory or on disk, and runs a program in it.
-    fn try_sandbox(&mut self, on_disk: bool) -> Result<String, String> {
+    fn try_sandbox(&mut self, on_disk: bool) -> Result<String, TrialFailure> {
         if let Some(why) = &self.no_namespaces {
-            return Err(why.clone());
+            return Err(TrialFailure {
+                message: why.clone(),
+                advice: (why == hints::NO_KEY).then_some(hints::NO_KEY_ADVICE),
+            });
         }
         let at = self.home.dir.join("trial");
         let sent = at.join("sent/work/sent");
@@ -108,7 +145,7 @@ impl Supervisor {
             .and_then(|()| fs::write(sent.join("file"), "sent\n"))
             .and_then(|()| open_to_all(&sent));
         let tried = made
-            .map_err(|e| format!("create {}: {e}", sent.display()))
+            .map_err(|e| TrialFailure::from(format!("create {}: {e}", sent.display())))
             .and_then(|()| self.run_to_end(&launch(&at, on_disk)?));
         if let Ok(home) = fs::File::open(&self.home.dir) {
             // What is left is tried again with the next.
@@ -126,15 +163,15 @@ impl Supervisor {
         };
         match tried {
             Ok(()) => Ok(format!("created and tested, with its files in {place}")),
-            Err(why) if on_disk => Err(format!("in {place}: {why}")),
+            Err(why) if on_disk => Err(format!("in {place}: {}", why.message).into()),
             Err(why) => Err(why),
         }
     }
 
-    fn run_to_end(&mut self, launch: &Launch) -> Result<(), String> {
+    fn run_to_end(&mut self, launch: &Launch) -> Result<(), TrialFailure> {
         let index = self
             .place()
-            .ok_or("too many tasks and sandboxes are running")?;
+            .ok_or_else(|| "too many tasks and sandboxes are running".to_owned())?;
         let needs = Needs {
             namespaces: true,
             group: true,
@@ -144,7 +181,7 @@ impl Supervisor {
             Ok(slot) => slot,
             Err(why) => {
                 self.free.push(index);
-                return Err(why);
+                return Err(why.into());
             }
         };
         let said = std::io::pipe().and_then(|(from, to)| {
@@ -172,13 +209,14 @@ impl Supervisor {
             }
         });
         let state = self.table[index].state();
+        let kind = self.table[index].failure_kind();
         self.slots.give_back(slot, self.driver.as_deref());
         self.free.push(index);
         match (said.map_err(|e| format!("start a process: {e}"))?, state) {
             (_, State::Ended { status: 0, .. }) => Ok(()),
-            (_, State::Failed(why)) => Err(why),
-            (said, _) if !said.is_empty() => Err(said.trim().replace('\n', "; ")),
-            _ => Err("the test program was killed".into()),
+            (_, State::Failed(why)) => Err(TrialFailure::of_start(kind, why)),
+            (said, _) if !said.is_empty() => Err(TrialFailure::of_shell(&said)),
+            _ => Err("the test program was killed".to_owned().into()),
         }
     }
 }

@@ -108,11 +108,12 @@ impl Supervisor {
         let failed = report.cause == StopCause::None && report.exit != ExitStatus::Code(0);
         if failed && account.has_room().map_or(is_full(account), |room| !room) {
             report.cause = StopCause::DiskExceeded;
-            report.detail = format!(
+            let why = format!(
                 "the sandbox's disk is full (limit {} or {} files): writes fail until files are removed",
                 size(account.bytes()),
                 super::files(account.bytes())
             );
+            report.replace_detail(why);
         }
     }
 }

@@ -200,7 +200,11 @@ impl Node {
     pub fn run(&self, launch: Launch) -> RunReport {
         let id = launch.id.clone();
         self.rt().launch(vec![launch]).unwrap();
-        self.wait_exit(&id)
+        let report = self.wait_exit(&id);
+        // Older peers carry only the text, so both forms must describe the same conditions.
+        let implied = prism_types::RunNotes::from_legacy_detail(&report.detail);
+        assert_eq!(report.notes, implied, "{}", report.detail);
+        report
     }
 
     /// The supervisor's process number.

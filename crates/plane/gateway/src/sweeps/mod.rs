@@ -114,6 +114,7 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         truncated: false,
         reason: record.cancel,
         message: jobs::some(&record.message),
+        message_beam: record.notes.task,
         labels: spec.labels.clone(),
         created: record.created,
         started: record.started,

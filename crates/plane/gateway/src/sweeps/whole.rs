@@ -119,6 +119,7 @@ impl Beams {
             result: None,
             reason: found.row.task.reason,
             message: found.record.as_ref().and_then(tasks::message),
+            notes: found.record.as_ref().and_then(tasks::notes),
             attempt: found.row.task.attempt,
             node: found.row.node.clone(),
             started: report.map(|r| r.started),
@@ -184,6 +185,7 @@ fn aggregate(found: &Found) -> String {
         result: None,
         reason: found.row.task.reason,
         message: found.record.as_ref().and_then(tasks::message),
+        notes: found.record.as_ref().and_then(tasks::notes),
     };
     let result = found.result.as_deref().unwrap_or("null");
     with_texts(&view, &[("result", result)])

@@ -33,6 +33,7 @@ pub fn report(exit: ExitStatus) -> RunReport {
         stdout_bytes: 5,
         stderr_bytes: 0,
         detail: String::new(),
+        notes: prism_types::RunNotes::NONE,
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prism_protocol::Stream;
 use prism_spec::{Last, MetricScanner};
-use prism_types::{MessageMarker, RunReport, StopCause};
+use prism_types::{MessageMarker, RunNote, RunReport, StopCause};
 
 use super::{RESULT_MAX, in_ends};
 use crate::logs;
@@ -111,26 +111,28 @@ pub(super) fn passed_over(
     metric: &str,
     output: &[u8],
     errors: &[u8],
-) -> Option<String> {
+) -> Option<(RunNote, String)> {
     let counted = prism_spec::last_with(result.as_bytes(), metric);
     let differs = |value: &String| counted.as_ref() != Some(value);
     if let Some((line, _)) =
         prism_spec::last_beside_text(output, metric).filter(|(_, value)| differs(value))
     {
-        return Some(format!(
+        let why = format!(
             "its last {metric} {may_be_missing}: a JSON object must be on a line of its own, but found: {line}",
             may_be_missing = MessageMarker::MaybeMissing
-        ));
+        );
+        return Some((RunNote::MaybeMissing, why));
     }
     let number = serde_json::from_str(result)
         .ok()
         .and_then(|result| prism_spec::number(&result, metric));
     if let Some(line) = number.and_then(|number| prism_spec::last_in_words(output, metric, number))
     {
-        return Some(format!(
+        let why = format!(
             "a later line has a different {metric}, which {is_ignored} because the line is not a JSON object: {line}",
             is_ignored = MessageMarker::MetricIgnored
-        ));
+        );
+        return Some((RunNote::MetricIgnored, why));
     }
     // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.
     let times = |stream: &[u8]| {
@@ -148,8 +150,9 @@ pub(super) fn passed_over(
     let value = beside
         .or_else(|| prism_spec::last_with(errors, metric))
         .filter(differs)?;
-    Some(format!(
+    let why = format!(
         "the {metric} of {value} on its standard error {is_ignored}; if that is its final score, print it on standard output",
         is_ignored = MessageMarker::MetricIgnored
-    ))
+    );
+    Some((RunNote::MetricIgnored, why))
 }

@@ -2,7 +2,7 @@
 
 use prism_diagnostics::error_summary::{find_ignored_error, summarize_error};
 use prism_spec::Last;
-use prism_types::{ExitStatus, MessageMarker, RunReport, StopCause};
+use prism_types::{ExitStatus, MessageMarker, RunNote, RunNotes, RunReport, StopCause};
 
 /// Fields by which a line of a log is told from a result.
 const OF_LOGS: [&str; 5] = [
@@ -14,27 +14,30 @@ const OF_LOGS: [&str; 5] = [
 ];
 
 /// That saving went wrong after it was told to end, that a step of it failed, or that its result went to the wrong stream.
-pub(super) fn note(report: &RunReport, last_words: impl FnOnce() -> String) -> Option<String> {
+pub(super) fn note(
+    report: &RunReport,
+    last_words: impl FnOnce() -> String,
+) -> Option<(RunNotes, String)> {
     match (report.cause, report.exit) {
         _ if report.stderr_bytes == 0 => None,
         // Above that a shell tells of the signal.
         (StopCause::Requested, ExitStatus::Code(code @ 1..128)) => {
             let told: String = summarize_error(&last_words()).chars().take(300).collect();
-            Some(format!(
-                "{ended_with} code {code}: {told}",
-                ended_with = MessageMarker::ExitCode
-            ))
+            let why = format!("{} code {code}: {told}", MessageMarker::ExitCode);
+            Some((RunNotes::NONE, why))
         }
         (StopCause::None, ExitStatus::Code(0)) => {
             let words = last_words();
             if report.stdout_bytes == 0 && has_result(&words) {
-                return Some(format!(
+                let why = format!(
                     "{}: it printed its JSON object to standard error, but results are read only from standard output",
                     MessageMarker::NoResult
-                ));
+                );
+                return Some((RunNote::NoResult.into(), why));
             }
             let error: String = find_ignored_error(&words)?.chars().take(200).collect();
-            Some(format!("{}{error}", MessageMarker::IgnoredError))
+            let why = format!("{}{error}", MessageMarker::IgnoredError);
+            Some((RunNote::IgnoredError.into(), why))
         }
         _ => None,
     }

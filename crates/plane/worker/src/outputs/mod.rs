@@ -11,11 +11,10 @@ use std::path::{Path, PathBuf};
 
 use prism_content::{entries, private_dir, replace};
 use prism_spec::{JobSpec, Manifest, Outputs, Piece, limits};
-use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunReport, TaskRef};
+use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
-use crate::outcome::add;
 use crate::session::Shared;
 use crate::staging::{kept, store};
 
@@ -72,7 +71,11 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         Some(_) if rule.outputs.on_failure => {}
         Some(_) => return,
     }
-    let manifest = collect(shared, task, scratch, &rule).unwrap_or_else(|e| Manifest {
+    let collected = collect(shared, task, scratch, &rule);
+    if collected.is_err() {
+        report.notes.insert(RunNote::NotSaved);
+    }
+    let manifest = collected.unwrap_or_else(|e| Manifest {
         refused: vec![format!(
             "the files {not_saved}: {e}",
             not_saved = MessageMarker::NotSaved
@@ -80,8 +83,8 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         ..Manifest::default()
     });
     if !manifest.missing.is_empty() && report.failure().is_none() {
-        add(
-            &mut report.detail,
+        report.add_note(
+            RunNote::OutputFiles,
             &format!(
                 "{prefix}the task did not write {}",
                 manifest.missing.join(", "),
@@ -90,8 +93,8 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         );
     }
     if !manifest.refused.is_empty() {
-        add(
-            &mut report.detail,
+        report.add_note(
+            RunNote::OutputFiles,
             &format!(
                 "{prefix}{}",
                 manifest.refused.join("; "),
@@ -103,8 +106,8 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
         }
     }
     if let Err(e) = send(&shared.config, task.job, &manifest_name(task)) {
-        add(
-            &mut report.detail,
+        report.add_note(
+            RunNote::OutputFiles,
             &format!(
                 "{prefix}the upload to the bucket failed when the task finished; its node keeps retrying: {e}",
                 prefix = MessageMarker::OutputFiles

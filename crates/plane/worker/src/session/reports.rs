@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_spec::{IsolationSpec, JobSpec};
-use prism_types::{MessageMarker, RunId, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{MessageMarker, RunId, RunNote, RunReport, SandboxId, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::Shared;
@@ -445,8 +445,8 @@ fn note_refusals(
 ) {
     let places = prism_network::take_refusals(&secrets::dir(config, owner), run);
     if let Some(places) = places.filter(|_| report.failure().is_some()) {
-        outcome::add(
-            &mut report.detail,
+        report.add_note(
+            RunNote::NetworkBlocked,
             &format!("{} {places}", MessageMarker::NetworkBlocked),
         );
     }
@@ -460,15 +460,12 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
     crate::outputs::keep(shared, task, &scratch, report);
     match shared.files.discard(&scratch) {
         Ok(()) => {}
-        Err(RuntimeError::Unsupported(why)) => outcome::add(&mut report.detail, &why),
+        Err(RuntimeError::Unsupported(why)) => report.add_note(RunNote::ForeignOwner, &why),
         Err(e) => not_removed(&scratch, &e),
     }
     if let Err(e) = Redactor::of(config, task.job).files(&launch::task_logs(&config.data_dir, task))
     {
-        outcome::add(
-            &mut report.detail,
-            &format!("could not redact secrets from its output: {e}"),
-        );
+        report.add_detail(&format!("could not redact secrets from its output: {e}"));
     }
     note_refusals(config, task.job.0, &run, report);
     let mut written = spec
@@ -478,7 +475,7 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
         && let Some((_, why)) = written.find_map(|key| volumes::overfull(shared, key))
     {
         report.cause = prism_types::StopCause::DiskExceeded;
-        outcome::add(&mut report.detail, &why);
+        report.add_detail(&why);
     }
 }
 

@@ -208,7 +208,7 @@ impl Worker {
         self.shared.gpus.release(run);
         if let Some(why) = self.staging.ended.remove(run) {
             report.cause = StopCause::DiskExceeded;
-            report.detail = why;
+            report.replace_detail(why);
         }
     }
 

@@ -1,13 +1,19 @@
 //! Hints for tasks that hit a memory, thread or process limit.
 
 use prism_spec::JobSpec;
-use prism_types::MessageMarker;
+use prism_types::{RunNote, RunNotes};
 
 use super::error_patterns::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
 use crate::output::{Out, human};
 
 /// Names the limit that its last words speak of. Those of this shell count only if it `ran_here`, without a server.
-pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bool, out: &Out) {
+pub(super) fn note_of_limits(
+    spec: &JobSpec,
+    message: Option<&str>,
+    notes: RunNotes,
+    ran_here: bool,
+    out: &Out,
+) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_MEMORY) && ran_here && crate::ulimits::allow_less_than(spec.resources.memory.0) {
         out.note(
@@ -23,15 +29,10 @@ pub(super) fn note_of_limits(spec: &JobSpec, message: Option<&str>, ran_here: bo
         out.note("without cgroups, reserved memory counts towards the limit, and sanitizers reserve terabytes: use a machine where `prismctl doctor` reports `cgroup-memory` as ok");
     }
     // Where the node names the limit that was hit, no other is guessed.
-    let shared = [
-        MessageMarker::AccountLimit,
-        MessageMarker::ContainerLimit,
-        MessageMarker::LikelySharedLimit,
-    ];
-    if MessageMarker::any_in(&shared, message.unwrap_or_default()) {
+    if notes.has(RunNote::SharedProcessLimit) {
         return;
     }
-    if MessageMarker::ProcessLimit.is_in(message.unwrap_or_default()) {
+    if notes.has(RunNote::ProcessLimit) {
         return out.note("raise `pids` in the job file to allow more processes and threads");
     }
     if said(NO_THREAD) {

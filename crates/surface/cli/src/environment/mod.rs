@@ -10,8 +10,9 @@ mod unsandboxed;
 
 use prism_api::{Op, TaskView};
 use prism_client::Ask;
+use prism_client::ViewNotes;
 use prism_spec::{IsolationSpec, JobSpec};
-use prism_types::TaskState;
+use prism_types::{RunNote, RunNotes, TaskState};
 
 use crate::listing::pages;
 use crate::missing_files::{NO_FILE, Origin};
@@ -32,12 +33,13 @@ pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &O
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
         let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
+        let notes = task.run_notes();
         let message = task
             .message
             .as_deref()
-            .map(prism_diagnostics::error_summary::since_error);
-        limits::note_of_limits(spec, message, server.is_embedded, out);
-        note_missing_of(spec, is_plain, message, origin, out);
+            .map(|text| prism_diagnostics::error_summary::since_error(text, notes));
+        limits::note_of_limits(spec, message, notes, server.is_embedded, out);
+        note_missing_of(spec, is_plain, message, notes, origin, out);
         if is_plain {
             unsandboxed::note_of_plain(&task, server.is_embedded, out);
         }
@@ -49,17 +51,15 @@ fn note_missing_of(
     spec: &JobSpec,
     is_plain: bool,
     message: Option<&str>,
+    notes: RunNotes,
     origin: &Origin,
     out: &Out,
 ) {
     let said = |list| message.is_some_and(|message| says(message, list));
-    let is_lacking =
-        |path: &&String| message.is_some_and(|m| prism_types::is_missing_mount(m, path));
-    if let Some(path) = spec
-        .volumes
-        .iter()
-        .map(|volume| &volume.path)
-        .find(is_lacking)
+    let paths = spec.volumes.iter().map(|volume| &volume.path);
+    let named = paths.filter(|path| message.is_some_and(|m| m.contains(path.as_str())));
+    if notes.has(RunNote::MountMissing)
+        && let Some(path) = named.max_by_key(|path| path.len())
     {
         return out.note(&format!(
             "{path} does not exist on the node: volumes are not uploaded, and their symlinks are resolved on the submitting machine unless the volume is mounted at its own path; to use a directory of the node, start it with prismd --volume NAME=DIR and set `volumes: [{{name: NAME}}]`"

@@ -24,7 +24,7 @@ impl Columns {
     /// Adds those of an item.
     pub fn see(&mut self, item: &Value) {
         for (name, _) in flat(item) {
-            if self.known.insert(name.clone()) {
+            if !is_message_code(&name, item) && self.known.insert(name.clone()) {
                 self.names.push(name);
             }
         }
@@ -43,6 +43,12 @@ impl Columns {
             cell.map_or("", |(_, text)| text)
         }))
     }
+}
+
+/// Whether a field only restates `message`. A column for it would appear only when some item has a
+/// message, and would shift the result columns.
+fn is_message_code(name: &str, item: &Value) -> bool {
+    matches!(name, "notes" | "message_beam") && item["message"].is_string()
 }
 
 /// The items of a list, or one thing, with a header.

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use prism_api::TaskView;
+use prism_client::ViewNotes;
 use prism_diagnostics::error_summary::summarize_failure;
-use prism_types::{MessageMarker, Millis, Reason, TaskState, exit_text};
+use prism_types::{Millis, Reason, RunNote, TaskState, exit_text};
 use serde_json::Value;
 
 use super::id_of;
@@ -283,10 +284,11 @@ pub(super) fn said(task: &TaskView) -> String {
 fn why(task: &TaskView) -> String {
     match (&task.reason, &task.message) {
         (Some(reason), Some(message)) => {
-            let told = summarize_failure(Some(*reason), task.signal, message);
+            let notes = task.run_notes();
+            let told = summarize_failure(Some(*reason), task.signal, message, notes);
             let code = task.exit_code.filter(|_| *reason == Reason::ExitCode);
             // It says so itself where it has nothing else to say.
-            let code = code.filter(|_| !MessageMarker::ExitCode.starts(&told));
+            let code = code.filter(|_| !notes.has(RunNote::ExitCodeOnly));
             let code = code.map_or(String::new(), |code| format!(" {}", exit_text(code)));
             format!("{reason}{code}: {}", text::without_tabs(&told))
         }

@@ -4,8 +4,9 @@ use std::io::{Seek, Write};
 
 use prism_api::Stream;
 use prism_client::LogsQuery;
+use prism_client::ViewNotes;
 use prism_spec::Work;
-use prism_types::{MessageMarker, Reason, TaskState, may_lack_work};
+use prism_types::{Reason, RunNote, TaskState};
 
 use super::drive::Drive;
 use super::result;
@@ -136,11 +137,13 @@ pub async fn until_over(
     Ok(!mixed.tell(0, out) && printed.exit() == Exit::Ok)
 }
 
-/// Words of what a node says of limits that were in a task's way, which the program's own output does not show.
-const OF_MACHINE: [MessageMarker; 2] = [MessageMarker::AnyProcessLimit, MessageMarker::NoexecMount];
-
-/// And of processes and files that it could not get rid of.
-const OF_LEFTOVERS: [MessageMarker; 2] = [MessageMarker::ForeignOwner, MessageMarker::ForeignFiles];
+/// Limits of the node that the program's own output does not show.
+const OF_MACHINE: [RunNote; 4] = [
+    RunNote::ProcessLimit,
+    RunNote::SharedProcessLimit,
+    RunNote::StartProcessLimit,
+    RunNote::NoexecMount,
+];
 
 /// Says how it ended, if that was not well. Answers whether its work seems to be lost.
 ///
@@ -153,14 +156,14 @@ pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure>
     if has_failed {
         out.note(table.trim_end());
     }
-    let notes = tasks
-        .iter()
-        .filter_map(|task| task.message.as_deref()?.lines().next());
+    let notable = tasks.iter().filter(|task| {
+        let notes = task.run_notes();
+        // A local run reports its leftovers when it finishes.
+        let stays = !server.is_embedded && notes.has(RunNote::ForeignOwner);
+        notes.may_lack_work() || stays || notes.has_any(&OF_MACHINE)
+    });
     let is_shown = |note: &str| has_failed && table.contains(note);
-    // A run without a server tells at its end what stays of it.
-    let stays = |note: &str| !server.is_embedded && MessageMarker::any_in(&OF_LEFTOVERS, note);
-    let of_machine = |note: &str| MessageMarker::any_in(&OF_MACHINE, note);
-    for note in notes.filter(|note| may_lack_work(note) || stays(note) || of_machine(note)) {
+    for note in notable.filter_map(|task| task.message.as_deref()?.lines().next()) {
         if !is_shown(note) {
             out.note(note);
         }

@@ -1,9 +1,10 @@
 //! Prints the result of a finished run.
 
 use prism_api::{JobView, Op, SweepView, TaskView};
+use prism_client::ViewNotes;
 use prism_client::{Ask, LogsQuery};
 use prism_spec::{IsolationSpec, Submission};
-use prism_types::{MessageMarker, TaskState};
+use prism_types::{RunNote, TaskState};
 use serde_json::Value;
 
 use super::passthrough;
@@ -123,12 +124,14 @@ pub async fn first_tasks(
 pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
     use futures::StreamExt;
     const AT_ONCE: usize = 32;
+    const EXPLAINED: [RunNote; 4] = [
+        RunNote::NoResult,
+        RunNote::EarlierResult,
+        RunNote::ResultTooLarge,
+        RunNote::OutputUnreadable,
+    ];
     let lacking = tasks.iter_mut().filter(|t| {
-        t.result.is_none()
-            && t.status == TaskState::Completed
-            && !t.message.as_ref().is_some_and(|said| {
-                MessageMarker::NoResult.is_in(said) || MessageMarker::ResultProblem.is_in(said)
-            })
+        t.result.is_none() && t.status == TaskState::Completed && !t.run_notes().has_any(&EXPLAINED)
     });
     // A node that is away holds up its own tasks only.
     let mut by_node = std::collections::BTreeMap::<_, Vec<_>>::new();

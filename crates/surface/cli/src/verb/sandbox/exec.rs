@@ -5,8 +5,9 @@ use std::io::{IsTerminal, Write};
 
 use clap::Args;
 use prism_api::{ExecBody, ExitView, Stream};
+use prism_client::ViewNotes;
 use prism_client::{ExecOutput, ExecStream};
-use prism_types::{Fault, MessageMarker};
+use prism_types::{Fault, MessageMarker, RunNote};
 
 use super::exec_input::Beside;
 use super::full_disk;
@@ -223,6 +224,7 @@ async fn without_reader(unread: Failure, beside: &Beside<'_>) -> Failure {
 
 /// How this ends, now that the command did.
 fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
+    let notes = exit.run_notes();
     match (&exit.message, exit.reason) {
         (Some(why), Some(prism_types::Reason::StartFailed)) => {
             let failure = Failure::new(
@@ -231,7 +233,7 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
                 format!("the command did not start: {why}"),
             );
             let failure = failure.because(prism_types::Reason::StartFailed, "");
-            return Err(match MessageMarker::ProgramNotFound.is_in(why) {
+            return Err(match notes.has(RunNote::ProgramNotFound) {
                 true if why.contains("/etc/alternatives") => failure.next(format!(
                     "if it was installed on the node since the sandbox started: prismctl sandbox stop {sandbox}; prismctl sandbox start {sandbox}"
                 )),
@@ -243,16 +245,18 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
         }
         (Some(message), reason) if exit.code != Some(0) || reason.is_some() => {
             // What the log has dropped since it was printed here is no loss, and what was missed has been told.
-            let notes = message
+            let parts: Vec<&str> = message
                 .split("; ")
-                .filter(|note| !MessageMarker::LogTruncated.ends(note));
-            let message = notes.collect::<Vec<_>>().join("; ");
+                .filter(|part| !MessageMarker::LogTruncated.ends(part))
+                .collect();
+            let is_only_blocked = parts.len() == 1 && notes.has(RunNote::NetworkBlocked);
+            let message = parts.join("; ");
             if !message.is_empty() {
-                out.note(&told(&message, reason));
+                out.note(&told(&message, reason.filter(|_| !is_only_blocked)));
             }
         }
         // A pipeline ends well without the program that was killed.
-        (Some(message), None) if MessageMarker::ProcessKilled.is_in(message) => out.note(message),
+        (Some(message), None) if notes.has(RunNote::ProcessKilled) => out.note(message),
         _ => {}
     }
     match (status(exit), missed) {
@@ -288,9 +292,7 @@ impl Missed {
 
 /// Why a command did not end well, with the kind of reason first.
 fn told(message: &str, reason: Option<prism_types::Reason>) -> String {
-    let kind = reason
-        .filter(|_| !MessageMarker::NetworkBlocked.starts(message))
-        .map(|r| format!("{}: ", r.as_str().replace('_', " ")));
+    let kind = reason.map(|r| format!("{}: ", r.as_str().replace('_', " ")));
     kind.unwrap_or_default() + message
 }
 
@@ -354,6 +356,7 @@ mod tests {
             signal,
             reason,
             message: None,
+            notes: None,
             started: TimeMs(0),
             wall_ms: 0,
             cpu_us: 0,

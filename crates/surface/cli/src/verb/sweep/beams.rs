@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use prism_api::{BeamStatus, BeamView, SweepView};
+use prism_client::ViewNotes;
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_spec::csv_cell;
-use prism_types::{Millis, Reason, nearest};
+use prism_types::{Millis, Reason, RunNotes, nearest};
 use serde_json::{Map, Value};
 
 use crate::exit::Failure;
@@ -97,6 +98,7 @@ impl Row<'_> {
                 why(
                     failed.reason?,
                     failed.message.as_deref().unwrap_or_default(),
+                    failed.run_notes(),
                 )
                 .into()
             }
@@ -365,8 +367,11 @@ impl<'a> Beams<'a> {
 }
 
 /// Why a task failed, in a line.
-pub(super) fn why(reason: Reason, message: &str) -> String {
-    format!("{reason}: {}", summarize_failure(Some(reason), None, message))
+pub(super) fn why(reason: Reason, message: &str, notes: RunNotes) -> String {
+    format!(
+        "{reason}: {}",
+        summarize_failure(Some(reason), None, message, notes)
+    )
 }
 
 /// Numbers, then texts; what is not there comes last either way.

@@ -1,6 +1,7 @@
 //! Formats a sweep or a list of sweeps for display.
 
 use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
+use prism_client::ViewNotes;
 use serde_json::Value;
 
 use super::beams::{Beams, ShownArgs};
@@ -88,7 +89,7 @@ pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
     let said = a.message.as_deref().unwrap_or_default();
     Some(match (a.reason, &a.result) {
         (Some(reason), _) if a.status == "failed" => {
-            format!("failed, {}", super::beams::why(reason, said))
+            format!("failed, {}", super::beams::why(reason, said, a.run_notes()))
         }
         (None, Some(result)) => compact(result),
         _ if said.is_empty() && a.status == "done" => format!(

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use prism_api::{BeamStatus, BeamView, SweepView};
-use prism_types::MessageMarker;
+use prism_client::{ViewNotes, message_beam};
+use prism_types::RunNote;
 
 use super::beams::number;
 
@@ -15,13 +16,9 @@ pub fn all(sweep: &SweepView) -> Vec<String> {
     let of_beams = [
         unsure(sweep),
         without_value(sweep),
-        said_of(sweep, MessageMarker::MetricIgnored),
+        said_of(sweep, RunNote::MetricIgnored),
     ];
-    let is_new = |(beam, _): &(u32, String)| {
-        let told = [format!("beam {beam} "), format!("task {beam}:")];
-        let own = sweep.message.as_deref().unwrap_or_default();
-        !told.iter().any(|named| own.contains(named))
-    };
+    let is_new = |(beam, _): &(u32, String)| message_beam(sweep) != Some(*beam);
     let of_beams: BTreeMap<u32, String> = of_beams
         .into_iter()
         .rev()
@@ -58,7 +55,7 @@ pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
         .completed
         .iter()
         .filter(|beam| beam.status == BeamStatus::Done);
-    said_of(sweep, MessageMarker::MaybeMissing).or_else(|| done.find_map(misnamed))
+    said_of(sweep, RunNote::MaybeMissing).or_else(|| done.find_map(misnamed))
 }
 
 /// The first beam that ran to its end and has nothing for the objective, or what is neither a number nor NaN.
@@ -78,15 +75,11 @@ fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
     })
 }
 
-/// The first beam that counts and whose message has this marker.
-fn said_of(sweep: &SweepView, marker: MessageMarker) -> Option<(u32, String)> {
+/// The first beam that counts and has this note, with its message.
+fn said_of(sweep: &SweepView, note: RunNote) -> Option<(u32, String)> {
     let mut counted = sweep.completed.iter().filter(|beam| counts(beam));
-    counted.find_map(|beam| {
-        Some((
-            beam.index,
-            beam.message.clone().filter(|said| marker.is_in(said))?,
-        ))
-    })
+    let beam = counted.find(|beam| beam.run_notes().has(note))?;
+    Some((beam.index, beam.message.clone()?))
 }
 
 fn counts(beam: &BeamView) -> bool {
@@ -95,13 +88,7 @@ fn counts(beam: &BeamView) -> bool {
 
 /// Beams that a budget or `finish` ended, also where the sweep has gone on since.
 fn cut_off(sweep: &SweepView) -> Option<String> {
-    let is_so = |beam: &&BeamView| {
-        counts(beam)
-            && beam
-                .message
-                .as_ref()
-                .is_some_and(|said| MessageMarker::BeamCutOff.is_in(said))
-    };
+    let is_so = |beam: &&BeamView| counts(beam) && beam.run_notes().has(RunNote::BeamCutOff);
     let beams: Vec<String> = sweep
         .completed
         .iter()
@@ -167,11 +154,7 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
 /// Says so where all that an early stop let go on diverged or failed afterwards: the best is one that it had given up.
 pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
     let (best, metric) = (sweep.best.as_ref()?, &sweep.objective.as_ref()?.metric);
-    let has_lagged = |beam: &BeamView| {
-        beam.message
-            .as_ref()
-            .is_some_and(|said| MessageMarker::BeamLagged.is_in(said))
-    };
+    let has_lagged = |beam: &BeamView| beam.run_notes().has(RunNote::BeamLagged);
     let has_value = |beam: &BeamView| {
         beam.result
             .as_ref()

@@ -6,7 +6,8 @@ use std::path::Path;
 use futures::StreamExt;
 use prism_api::Stream;
 use prism_client::LogsQuery;
-use prism_types::{MessageMarker, Reason};
+use prism_client::ViewNotes;
+use prism_types::{Reason, RunNote};
 
 use super::in_order::{Held, Turn};
 use super::unavailable::Absent;
@@ -232,11 +233,10 @@ async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
     let Ok(job) = server.client().jobs().get(id).await else {
         return false;
     };
-    if let Some(doubt) = job
-        .message
-        .filter(|said| MessageMarker::IgnoredError.is_in(said))
+    if let Some(doubt) = &job.message
+        && job.run_notes().has(RunNote::IgnoredError)
     {
-        out.note(&doubt);
+        out.note(doubt);
     }
     let is_sweep = job.kind == prism_api::JobKind::Sweep;
     // A sweep ends beams early by its plan.

@@ -79,6 +79,7 @@ fn node(number: u32) -> Result<Registration> {
         id: NodeId::new(BEGIN.0, u128::from(number) + 1),
         name: format!("node-{number}").parse()?,
         labels: Labels::new(),
+        offers: Default::default(),
         capacity: Resources {
             cpu: MilliCpu(CPUS * 1000),
             memory: Bytes(64 << 30),

@@ -36,6 +36,7 @@ impl Sweep {
             id: node,
             name: "bench".parse()?,
             labels: Labels::new(),
+            offers: Default::default(),
             capacity: crate::node::plenty(),
             allow_plain: true,
             facts: NodeFacts {

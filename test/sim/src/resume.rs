@@ -165,6 +165,7 @@ impl Server {
             id: node,
             name: hello.name.clone(),
             labels: hello.labels.clone(),
+            offers: hello.offers.clone(),
             capacity: hello.capacity,
             allow_plain: hello.facts.allow_plain,
             facts: NodeFacts {

@@ -253,6 +253,7 @@ impl Worker {
             node: self.node,
             name: name.parse().expect("letters, digits and a dash are a name"),
             labels: Labels::new(),
+            offers: Default::default(),
             capacity: self.capacity,
             facts: NodeFacts {
                 isolation: true,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes as Blob;
 use prism_spec::{JobSpec, SandboxSpec};
 use prism_types::{
-    Id, JobId, Labels, Name, NodeId, Resources, RunReport, SandboxId, TaskRef, TimeMs,
+    Id, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport, SandboxId, TaskRef, TimeMs,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -25,6 +25,9 @@ pub struct Hello {
     pub name: Name,
     /// Key-value labels.
     pub labels: Labels,
+    /// GPUs, volumes, devices and instance kinds.
+    #[serde(default, with = "prism_types::named::only")]
+    pub offers: NodeOffers,
     /// Total schedulable resources.
     pub capacity: Resources,
     /// Hardware and software of the node.
@@ -42,11 +45,22 @@ impl Hello {
             node,
             name,
             labels: Labels::default(),
+            offers: NodeOffers::default(),
             capacity: Resources::default(),
             facts: NodeFacts::default(),
             tasks: Vec::new(),
             sandboxes: Vec::new(),
         }
+    }
+
+    /// Moves the offers into the labels. Call before encoding with postcard, which omits `offers`.
+    pub fn offers_into_labels(&mut self) {
+        self.labels = std::mem::take(&mut self.offers).all_labels(&self.labels);
+    }
+
+    /// Moves the offers out of the labels. Call after decoding from postcard.
+    pub fn offers_from_labels(&mut self) {
+        self.offers.take_labels(&mut self.labels);
     }
 }
 

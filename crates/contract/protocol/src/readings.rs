@@ -30,6 +30,9 @@ pub struct NodeFacts {
     pub images: Vec<String>,
     /// Whether the node allows unsandboxed tasks.
     pub allow_plain: bool,
+    /// The node's [`prism_types::DATA_FORMAT`], or 0 if its protocol version does not report it.
+    #[serde(default, with = "prism_types::named::only")]
+    pub data_format: u32,
 }
 
 /// A node's measurements. Unavailable values are `None`.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use prism_spec::{Attachments, JobSpec};
-use prism_types::{Keyed, MilliGpu, is_default, offer};
+use prism_types::{Keyed, MilliGpu, is_default};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -90,16 +90,18 @@ pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, Corr
     }
 }
 
-/// Its GPUs are in its labels, so that a server which knows of none reads it.
+/// Released servers expect the offers, including the GPU capacity, in the labels.
 fn pack_node(node: &NodeRecord) -> Vec<u8> {
     let mut node = node.clone();
     node.capacity.gpu = MilliGpu::NONE;
+    node.labels = node.offers.all_labels(&node.labels);
     pack_renewed(&node)
 }
 
 pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, Corrupt> {
     let mut node: NodeRecord = unpack_renewed(key, value)?;
-    node.capacity.gpu = offer::gpus(&node.labels);
+    node.offers.take_labels(&mut node.labels);
+    node.capacity.gpu = node.offers.gpus;
     Ok(node)
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use prism_spec::{JobSpec, SandboxSpec};
 use prism_types::{
-    Id, JobId, Labels, Millis, Name, NodeId, NodeState, Outcome, Resources, RunReport, SandboxId,
-    Scope, TaskRef, TimeMs, TokenId,
+    Id, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState, Outcome, Resources, RunReport,
+    SandboxId, Scope, TaskRef, TimeMs, TokenId,
 };
 
 use crate::{
@@ -481,6 +481,8 @@ pub struct Registration {
     pub name: Name,
     /// Its labels.
     pub labels: Labels,
+    /// GPUs, volumes, devices and instance kinds.
+    pub offers: NodeOffers,
     /// What it offers in all.
     pub capacity: Resources,
     /// Whether it runs tasks that ask for no isolation.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use prism_spec::{Attachments, ImageRef, IsolationSpec, JobSpec};
 
-use prism_types::{FailureCause, offer};
+use prism_types::{FailureCause, VolumeAccess};
 
 use crate::NodeRecord;
 
@@ -48,8 +48,8 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
         return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }
     if spec.has_gpus()
-        && let Some(piece) = node.labels.get(offer::GPU_PIECE)
-        && piece.parse().is_ok_and(|piece| spec.resources.gpu > piece)
+        && let Some(piece) = node.offers.gpu_piece
+        && spec.resources.gpu > piece
     {
         let message = format!(
             "has at most {piece} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
@@ -69,12 +69,15 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
     }
     for volume in &attached.volumes {
         let name = &volume.name;
-        match node.labels.get(
-            &volume
-                .managed
-                .as_deref()
-                .map_or_else(|| offer::volume(name), offer::managed),
-        ) {
+        let access = match &volume.managed {
+            Some(key) => node
+                .offers
+                .managed_volumes
+                .contains_key(key)
+                .then_some(VolumeAccess::ReadWrite),
+            None => node.offers.volumes.get(name).copied(),
+        };
+        match access {
             None if volume.managed.is_some() => {
                 let message = format!(
                     "lacks the managed volume {name} (prismctl volume ls shows its node; if there is none, resubmit)"
@@ -87,7 +90,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
                 );
                 return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
             }
-            Some(way) if way == "ro" && volume.read_only == Some(false) => {
+            Some(VolumeAccess::ReadOnly) if volume.read_only == Some(false) => {
                 let message = format!("does not allow writing to the volume {name} (`volumes`)");
                 return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
             }
@@ -97,7 +100,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
     let name = attached
         .devices
         .iter()
-        .find(|name| !node.labels.contains_key(&offer::device(name)))?;
+        .find(|name| !node.offers.devices.contains_key(*name))?;
     let message = format!(
         "lacks the device {name} (`devices`: add it with prismd --device {name}=/dev/FILE)"
     );

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use prism_spec::{Chosen, SandboxSpec};
 use prism_types::{
-    Bytes, Id, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeState, Reason, Resources,
-    RunReport, SandboxId, SandboxState, Scope, TaskState, TimeMs, TokenId,
+    Bytes, Id, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState, Reason,
+    Resources, RunReport, SandboxId, SandboxState, Scope, TaskState, TimeMs, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,10 @@ pub struct NodeFacts {
     pub isolation: bool,
     /// Images loaded into it, `host` not counted.
     pub images: BTreeSet<String>,
+    /// The node's [`prism_types::DATA_FORMAT`], or 0 if unknown. Postcard records omit it, so it is
+    /// 0 after loading one until the node registers again.
+    #[serde(default, with = "prism_types::named::only")]
+    pub data_format: u32,
 }
 
 /// `nodes/ID`.
@@ -62,6 +66,9 @@ pub struct NodeRecord {
     pub name: Name,
     /// Its labels.
     pub labels: Labels,
+    /// GPUs, volumes, devices and instance kinds.
+    #[serde(default, with = "prism_types::named::only")]
+    pub offers: NodeOffers,
     /// What it offers in all.
     pub capacity: Resources,
     /// Whether it runs tasks that ask for no isolation.

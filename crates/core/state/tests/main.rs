@@ -11,6 +11,7 @@ mod job_messages;
 mod jobs;
 mod members;
 mod namespaces;
+mod offers;
 mod random;
 mod restore;
 mod retention;

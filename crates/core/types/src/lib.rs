@@ -47,6 +47,7 @@ pub use marker::{MessageMarker, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use notes::{JobNotes, RunNote, RunNotes};
+pub use offer::{BucketState, NodeOffers, VolumeAccess};
 pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
@@ -54,6 +55,9 @@ pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
 pub use states::{JobState, NodeState, SandboxState, TaskState};
 pub use time::{Millis, TimeMs, parse_duration};
+
+/// The newest format of stored cluster data that this build reads.
+pub const DATA_FORMAT: u32 = 3;
 
 /// String labels on nodes, jobs and sandboxes, in stable order.
 pub type Labels = std::collections::BTreeMap<String, String>;

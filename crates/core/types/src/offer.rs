@@ -1,45 +1,67 @@
-//! Node resources other than CPU, memory and disk. They are advertised as labels under [`PREFIX`], which every server
-//! version preserves.
+//! Node resources other than CPU, memory and disk.
 
-use crate::{Labels, MilliGpu, Name};
+pub mod legacy;
 
-/// What these labels begin with. Only a node's worker sets them.
-pub const PREFIX: &str = "prism.offer/";
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Has the number of its GPUs.
-pub const GPUS: &str = "prism.offer/gpu";
+use serde::{Deserialize, Serialize};
 
-/// There while sandboxes hold shares of several GPUs, or another node of the machine some, so that less can be had in one piece than is free: that piece.
-pub const GPU_PIECE: &str = "prism.offer/gpu-piece";
+use crate::{Bytes, MilliGpu, Name};
 
-/// Of a node with a bucket: [`ALL_SENT`], or `behind`.
-pub const BUCKET: &str = "prism.offer/bucket";
-
-/// The bucket has the outputs of all tasks that are over.
-pub const ALL_SENT: &str = "all-sent";
-
-/// Of a folder that its operator offers: `ro` or `rw`.
-pub fn volume(name: &Name) -> String {
-    format!("{PREFIX}volume.{name}")
+/// The resources and instance kinds that a node's worker advertises.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeOffers {
+    /// Total GPUs.
+    pub gpus: MilliGpu,
+    /// The largest GPU request that one task can get. Set while sandboxes or another node on the
+    /// same host hold shares, so that not all free capacity is available in one piece.
+    pub gpu_piece: Option<MilliGpu>,
+    /// Upload progress, if the node has an output bucket.
+    pub bucket: Option<BucketState>,
+    /// Directories offered by the operator.
+    pub volumes: BTreeMap<Name, VolumeAccess>,
+    /// The size of each managed volume, by key (`NAMESPACE.NAME` or `NAMESPACE.NAME.OWNER`).
+    pub managed_volumes: BTreeMap<String, Bytes>,
+    /// The number of device files of each device offered by the operator.
+    pub devices: BTreeMap<Name, usize>,
+    /// The instance kinds that the node's drivers run.
+    pub kinds: BTreeSet<String>,
 }
 
-/// What those of managed volumes begin with; they are of a namespace, and not shown with the node.
-pub const MANAGED: &str = "prism.offer/managed.";
-
-/// Of a managed volume, by its key: its size.
-pub fn managed(key: &str) -> String {
-    format!("{MANAGED}{key}")
+impl NodeOffers {
+    /// The instance kind of a node that does not report its kinds.
+    pub const DEFAULT_KIND: &str = "container";
 }
 
-/// Of a device that its operator offers.
-pub fn device(name: &Name) -> String {
-    format!("{PREFIX}device.{name}")
+impl Default for NodeOffers {
+    fn default() -> Self {
+        Self {
+            gpus: MilliGpu::NONE,
+            gpu_piece: None,
+            bucket: None,
+            volumes: BTreeMap::new(),
+            managed_volumes: BTreeMap::new(),
+            devices: BTreeMap::new(),
+            kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),
+        }
+    }
 }
 
-/// The GPUs of a node with these labels.
-pub fn gpus(labels: &Labels) -> MilliGpu {
-    labels
-        .get(GPUS)
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_default()
+/// Whether a node has uploaded its task outputs to its bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BucketState {
+    /// The bucket has the outputs of all finished tasks.
+    AllSent,
+    /// Some outputs exist only on the node.
+    Behind,
+}
+
+/// How work may mount an offered directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeAccess {
+    /// Read-only.
+    ReadOnly,
+    /// Read-only or writable.
+    ReadWrite,
 }

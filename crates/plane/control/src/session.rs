@@ -257,11 +257,13 @@ impl Control {
             version: f.version.clone(),
             isolation: f.isolation,
             images: f.images.iter().cloned().collect(),
+            data_format: f.data_format,
         };
         let registration = Registration {
             id: hello.node,
             name: hello.name.clone(),
             labels: hello.labels.clone(),
+            offers: hello.offers.clone(),
             capacity: kept.unwrap_or(hello.capacity),
             allow_plain: f.allow_plain,
             facts,

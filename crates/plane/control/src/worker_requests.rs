@@ -92,10 +92,10 @@ impl Control {
                 .iter()
                 .filter(|volume| volume.size.is_some() && !volume.keep);
             let keys = Vec::from_iter(volumes.filter_map(|volume| volume.managed.clone()));
-            let label = prism_types::offer::managed(keys.first()?);
+            let first = keys.first()?;
             Some((
                 s.nodes()
-                    .find(|node| node.record().labels.contains_key(&label))?
+                    .find(|node| node.record().offers.managed_volumes.contains_key(first))?
                     .record()
                     .id,
                 keys,

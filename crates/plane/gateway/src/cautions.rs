@@ -55,17 +55,12 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
         format!("starting at {at}, finished work is removed after 30 days; change this with prismd --keep TIME|forever")
     });
     let nodes = || state.nodes().map(|n| n.record());
-    let bucket = |n: &prism_state::NodeRecord| {
-        n.labels
-            .get(prism_types::offer::BUCKET)
-            .map(|how| how == prism_types::offer::ALL_SENT)
-    };
     let unsent = some_of(
         nodes()
-            .filter(|n| bucket(n) != Some(true))
+            .filter(|n| n.offers.bucket != Some(prism_types::BucketState::AllSent))
             .map(|n| n.name.as_str()),
     )
-    .filter(|_| nodes().any(|n| bucket(n).is_some()));
+    .filter(|_| nodes().any(|n| n.offers.bucket.is_some()));
     let unsent = unsent.map(|names| {
         format!("nodes without --bucket, or with outputs not yet uploaded to it: {names}")
     });

@@ -121,7 +121,10 @@ fn settings(
     name: &str,
 ) -> Option<serde_json::Value> {
     match noun {
-        Noun::Nodes => Some(json!(state.find_node(name).ok()?.record().labels)),
+        Noun::Nodes => {
+            let node = state.find_node(name).ok()?.record();
+            Some(json!(node.offers.all_labels(&node.labels)))
+        }
         Noun::Secrets => Some(json!(state.secret(namespace?, name)?.sealed)),
         Noun::Webhooks => state
             .webhook(namespace?, &name.parse().ok()?)

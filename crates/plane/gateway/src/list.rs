@@ -247,6 +247,11 @@ impl Filter {
         wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.is(text)))
     }
 
+    /// Whether a node's labels match, including its offer labels.
+    pub(crate) fn takes_node(&self, node: &prism_state::NodeRecord) -> bool {
+        self.labels.is_empty() || self.takes_labels(&node.offers.all_labels(&node.labels))
+    }
+
     /// Whether a thing without a namespace is wanted.
     pub(crate) fn takes_labels(&self, labels: &Labels) -> bool {
         let has = |(key, value): (&str, &str)| {

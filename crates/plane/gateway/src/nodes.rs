@@ -76,12 +76,7 @@ fn view(control: &Control, node: &Node) -> NodeView {
         cordoned: record.cordoned,
         failing: node.is_failing().then(|| FAILING.to_owned()),
         drain: drain_view(node),
-        labels: record
-            .labels
-            .clone()
-            .into_iter()
-            .filter(|(key, _)| !key.starts_with(prism_types::offer::MANAGED))
-            .collect(),
+        labels: record.offers.public_labels(&record.labels),
         capacity: record.capacity,
         allocated: node.reserved(),
         readings: live.as_ref().map(|l| readings(&l.readings)),
@@ -117,7 +112,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
         let mut nodes: Vec<(&str, &Node)> = s
             .nodes()
             .filter(|n| {
-                filter.takes_labels(&n.record().labels)
+                filter.takes_node(n.record())
                     && request.query.takes_state(n.record().state.as_str())
             })
             .map(|n| (n.record().name.as_str(), n))

@@ -7,7 +7,7 @@ use prism_api::{VolumeCreate, VolumeView};
 use prism_protocol::DataCall;
 use prism_spec::{Attachments, NamedVolume};
 use prism_state::{State, Subject};
-use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, offer};
+use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, VolumeAccess};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -22,13 +22,8 @@ const VOLUMES_MAX: usize = 1_000;
 /// Each managed one: its key, node and size.
 pub(crate) fn managed(state: &State) -> impl Iterator<Item = (&str, NodeId, Bytes)> {
     state.nodes().map(|node| node.record()).flat_map(|node| {
-        node.labels.iter().filter_map(|(label, size)| {
-            Some((
-                label.strip_prefix(offer::MANAGED)?,
-                node.id,
-                size.parse().ok()?,
-            ))
-        })
+        let volumes = node.offers.managed_volumes.iter();
+        volumes.map(move |(key, size)| (key.as_str(), node.id, *size))
     })
 }
 
@@ -138,26 +133,30 @@ pub(crate) fn place(
 fn views(state: &State) -> Vec<(String, VolumeView)> {
     let mut all = Vec::new();
     for node in state.nodes().map(|node| node.record()) {
-        for (label, value) in &node.labels {
-            let Some((kind @ ("volume" | "managed"), key)) = label
-                .strip_prefix(offer::PREFIX)
-                .and_then(|rest| rest.split_once('.'))
-            else {
-                continue;
-            };
+        for (key, size) in &node.offers.managed_volumes {
             let mut parts = key.split('.').map(str::to_owned);
-            all.push((
-                key.to_owned(),
-                VolumeView {
-                    namespace: (kind == "managed").then(|| parts.next()).flatten(),
-                    name: parts.next().unwrap_or_default(),
-                    owner: parts.next(),
-                    node: node.name.to_string(),
-                    size: value.parse().ok(),
-                    used: None,
-                    read_only: value == "ro",
-                },
-            ));
+            let view = VolumeView {
+                namespace: parts.next(),
+                name: parts.next().unwrap_or_default(),
+                owner: parts.next(),
+                node: node.name.to_string(),
+                size: Some(*size),
+                used: None,
+                read_only: false,
+            };
+            all.push((key.clone(), view));
+        }
+        for (name, access) in &node.offers.volumes {
+            let view = VolumeView {
+                namespace: None,
+                name: name.to_string(),
+                owner: None,
+                node: node.name.to_string(),
+                size: None,
+                used: None,
+                read_only: *access == VolumeAccess::ReadOnly,
+            };
+            all.push((name.to_string(), view));
         }
     }
     all
@@ -220,7 +219,7 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
     let hides = |s: &State| {
         find(s, key).is_none()
             && s.nodes()
-                .any(|node| node.record().labels.contains_key(&offer::volume(&name)))
+                .any(|node| node.record().offers.volumes.contains_key(&name))
     };
     match app.control.read(hides).await {
         true => Err(ApiError::new(

@@ -53,6 +53,7 @@ async fn register(server: &Server) {
         id: NODE,
         name: "w7".parse().unwrap(),
         labels: Default::default(),
+        offers: Default::default(),
         capacity: Resources::default(),
         allow_plain: false,
         facts: NodeFacts::default(),

@@ -36,6 +36,7 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         isolation: isolates(capabilities),
         images: Vec::new(),
         allow_plain,
+        data_format: prism_types::DATA_FORMAT,
     }
 }
 

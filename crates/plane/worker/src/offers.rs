@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::PoisonError;
 
 use prism_content::{Bucket, Registries};
-use prism_types::{Bytes, Labels, Name, offer};
+use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
 
 use crate::session::Shared;
 
@@ -37,30 +37,26 @@ impl Default for Offers {
     }
 }
 
-/// A node's labels, with what it offers.
+/// The configured labels, without those reserved for offers.
 pub(crate) fn labels(shared: &Shared) -> Labels {
     let mut labels = shared.config.labels.clone();
-    labels.retain(|key, _| !key.starts_with(offer::PREFIX));
-    labels.extend(
-        shared
-            .present
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone(),
-    );
-    labels.extend(
-        crate::staging::volumes::list(&shared.config)
-            .iter()
-            .map(|(key, size)| (offer::managed(key), size.to_string())),
-    );
-    labels.extend(
-        shared
-            .gpus
-            .all
-            .first()
-            .map(|_| (offer::GPUS.to_owned(), shared.gpus.all.len().to_string())),
-    );
+    labels.retain(|key, _| !key.starts_with(offer::legacy::PREFIX));
     labels
+}
+
+/// The offers to advertise: the result of the last [`look`], plus GPUs and managed volumes.
+pub(crate) fn current(shared: &Shared) -> NodeOffers {
+    let present = shared
+        .present
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
+    let gpus = u32::try_from(shared.gpus.all.len()).unwrap_or(u32::MAX);
+    NodeOffers {
+        gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
+        managed_volumes: crate::staging::volumes::list(&shared.config),
+        ..present
+    }
 }
 
 /// Whether it has any that can change by themselves.
@@ -76,33 +72,27 @@ pub(crate) fn may_change(shared: &Shared) -> bool {
 pub(crate) fn look(shared: &Shared) {
     let offers = &shared.config.offers;
     let volumes = offers.volumes.iter().filter(|(_, (path, _))| path.exists());
-    let mut now: Labels = volumes
-        .map(|(name, (_, read_only))| {
-            (
-                offer::volume(name),
-                if *read_only { "ro" } else { "rw" }.to_owned(),
-            )
-        })
-        .collect();
+    let volumes = volumes.map(|(name, (_, read_only))| match read_only {
+        true => (name.clone(), VolumeAccess::ReadOnly),
+        false => (name.clone(), VolumeAccess::ReadWrite),
+    });
     let devices = offers
         .devices
         .iter()
         .filter(|(_, files)| files.iter().all(|file| file.exists()));
-    now.extend(devices.map(|(name, files)| (offer::device(name), files.len().to_string())));
-    now.extend(
-        shared
-            .gpus
-            .largest_piece()
-            .map(|piece| (offer::GPU_PIECE.to_owned(), piece.to_string())),
-    );
-    if offers.bucket.is_some() {
-        let how = if crate::outputs::is_behind(&shared.config) {
-            "behind"
-        } else {
-            offer::ALL_SENT
-        };
-        now.insert(offer::BUCKET.to_owned(), how.to_owned());
-    }
+    let bucket_state = || match crate::outputs::is_behind(&shared.config) {
+        true => BucketState::Behind,
+        false => BucketState::AllSent,
+    };
+    let now = NodeOffers {
+        volumes: volumes.collect(),
+        devices: devices
+            .map(|(name, files)| (name.clone(), files.len()))
+            .collect(),
+        gpu_piece: shared.gpus.largest_piece(),
+        bucket: offers.bucket.is_some().then(bucket_state),
+        ..NodeOffers::default()
+    };
     let mut before = shared
         .present
         .lock()
@@ -113,13 +103,7 @@ pub(crate) fn look(shared: &Shared) {
     }
 }
 
-/// [`offer::GPU_PIECE`], as of the last look.
-pub(crate) fn gpu_piece(shared: &Shared) -> Option<prism_types::MilliGpu> {
-    shared
-        .present
-        .lock()
-        .ok()?
-        .get(offer::GPU_PIECE)?
-        .parse()
-        .ok()
+/// [`NodeOffers::gpu_piece`], as of the last [`look`].
+pub(crate) fn gpu_piece(shared: &Shared) -> Option<MilliGpu> {
+    shared.present.lock().ok()?.gpu_piece
 }

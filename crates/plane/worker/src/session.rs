@@ -97,7 +97,7 @@ pub(crate) struct Shared {
     /// Wakes those who follow the output of tasks.
     pub(crate) task_ended: tokio::sync::Notify,
     /// The offers that held at the last look.
-    pub(crate) present: std::sync::Mutex<prism_types::Labels>,
+    pub(crate) present: std::sync::Mutex<prism_types::NodeOffers>,
     /// Tasks that wait or run here: their output is not at its end.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }

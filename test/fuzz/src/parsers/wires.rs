@@ -89,6 +89,7 @@ fn of_worker() -> Vec<Vec<u8>> {
             node: NodeId::new(1, 2),
             name: "fz".parse().expect("a name"),
             labels: Default::default(),
+            offers: Default::default(),
             capacity: Default::default(),
             facts: Default::default(),
             tasks: Vec::new(),

@@ -192,6 +192,7 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
         node: me.node,
         name: "fz1".parse().expect("a name"),
         labels: Default::default(),
+        offers: Default::default(),
         capacity: Default::default(),
         facts: Default::default(),
         tasks: Vec::new(),

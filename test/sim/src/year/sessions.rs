@@ -87,6 +87,7 @@ impl Year {
             id: m.id,
             name: m.name.clone(),
             labels: Labels::from([("zone".to_owned(), "own".to_owned())]),
+            offers: Default::default(),
             capacity: crate::work::capacity(2),
             allow_plain: false,
             facts: NodeFacts {

@@ -44,16 +44,11 @@ pub(super) fn cancel(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     Ok(Reply::Ok)
 }
 
-/// A managed volume of a job, by the label that its node has for it.
+/// The name of the job's first managed volume whose key matches.
 fn managed_volume(job: &Job, is_it: impl Fn(&str) -> bool) -> Option<&prism_types::Name> {
     let mut all = job.spec.attached.volumes.iter();
-    all.find(|volume| {
-        volume
-            .managed
-            .as_ref()
-            .is_some_and(|key| is_it(&prism_types::offer::managed(key)))
-    })
-    .map(|volume| &volume.name)
+    all.find(|volume| volume.managed.as_deref().is_some_and(&is_it))
+        .map(|volume| &volume.name)
 }
 
 /// Cancels the jobs that need a volume of a node that is removed.
@@ -63,7 +58,8 @@ pub(super) fn leave_with(d: &mut Draft<'_>, node: &crate::NodeRecord) {
         .jobs()
         .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
     {
-        if let Some(name) = managed_volume(job, |label| node.labels.contains_key(label)) {
+        if let Some(name) = managed_volume(job, |key| node.offers.managed_volumes.contains_key(key))
+        {
             let why = format!(
                 "its volume {name} was lost when node {} was removed",
                 node.name
@@ -127,7 +123,7 @@ pub(super) fn retry(
     let is_lost = |key: &str| {
         !d.state
             .nodes()
-            .any(|node| node.record.labels.contains_key(key))
+            .any(|node| node.record.offers.managed_volumes.contains_key(key))
     };
     if let Some(name) = managed_volume(known, is_lost) {
         return Err(Rejection::new(

@@ -39,13 +39,14 @@ pub(super) fn change(
     }
     if let Some(key) = set
         .keys()
-        .find(|key| key.starts_with(prism_types::offer::PREFIX))
+        .find(|key| key.starts_with(prism_types::offer::legacy::PREFIX))
     {
         return invalid(format!("{key} is set by the node itself"));
     }
+    let offered = node.offers.all_labels(&Labels::new());
     for key in remove {
         let (was_given, had) = (member.labels.remove(key), node.labels.remove(key));
-        if was_given.is_none() && had.is_some() {
+        if was_given.is_none() && (had.is_some() || offered.contains_key(key)) {
             return invalid(format!(
                 "node {name} sets the label {key} with its own --labels; restart it without that label"
             ));

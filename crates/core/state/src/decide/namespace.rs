@@ -229,11 +229,13 @@ pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> 
 
 /// A later namespace of its name would have their files.
 fn has_no_volumes(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
-    let prefix = prism_types::offer::managed(&format!("{name}."));
-    let mut labels = d.state.nodes().flat_map(|node| node.record().labels.keys());
-    match labels.find_map(|label| {
-        label
-            .strip_prefix(&prefix)
+    let prefix = format!("{name}.");
+    let mut keys = d
+        .state
+        .nodes()
+        .flat_map(|node| node.record().offers.managed_volumes.keys());
+    match keys.find_map(|key| {
+        key.strip_prefix(&prefix)
             .filter(|volume| !volume.contains('.'))
     }) {
         Some(volume) => Err(Rejection::new(

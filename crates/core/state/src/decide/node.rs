@@ -60,6 +60,9 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
             .map(|m| m.labels.clone())
             .unwrap_or_default(),
     );
+    // A join token can assign offer labels. Convert them as loading a legacy record would.
+    let mut offers = r.offers.clone();
+    offers.take_labels(&mut labels);
     let old = d.state.nodes.get(&r.id);
     let no = match old {
         Some(node) => node.record.no,
@@ -71,12 +74,13 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
     };
     let was_healthy = old.is_some_and(|n| n.record.state == NodeState::Healthy);
     let mut capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
-    capacity.gpu = prism_types::offer::gpus(&labels);
+    capacity.gpu = offers.gpus;
     let record = NodeRecord {
         id: r.id,
         no,
         name: r.name.clone(),
         labels,
+        offers,
         capacity,
         allow_plain: r.allow_plain,
         facts: r.facts.clone(),

@@ -247,6 +247,7 @@ pub fn registration(n: u32, cpus: u32) -> Registration {
         id: node_id(n),
         name: name(&format!("n{n}")),
         labels: Labels::new(),
+        offers: Default::default(),
         capacity: cores(cpus * 1000, u64::from(cpus) * 1024),
         allow_plain: false,
         facts: NodeFacts {

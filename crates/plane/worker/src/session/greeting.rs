@@ -146,13 +146,14 @@ impl Worker {
             ..facts::capacity(&config.data_dir)
         };
         let mut capacity = self.granted.or(config.capacity).unwrap_or_else(own);
-        // They are among its labels, which a server of any version reads.
+        // Servers take the GPU capacity from the offers.
         capacity.gpu = prism_types::MilliGpu::NONE;
         self.offered_disk = capacity.disk.0;
         Hello {
             node: config.node,
             name: config.name.clone(),
             labels: crate::offers::labels(&self.shared),
+            offers: crate::offers::current(&self.shared),
             capacity,
             facts,
             tasks,

@@ -3,7 +3,7 @@
 
 use prism_api::Op;
 use prism_client::Ask;
-use prism_types::offer;
+use prism_types::offer::legacy::{ALL_SENT, BUCKET};
 use serde_json::Value;
 
 use crate::listing::pages;
@@ -49,7 +49,7 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
         out.note(&format!("only node {node} has these volumes: {names}"));
     }
     let known = server.ask(Ask::new(Op::NodeGet).at(node)).await;
-    if known.is_ok_and(|it| it["labels"][offer::BUCKET] != offer::ALL_SENT) {
+    if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod byte_string;
 mod files;
 mod readers;
 pub mod sealed;
@@ -10,7 +11,7 @@ mod volume;
 
 pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, PULLED, Saved};
 pub use readers::{first_wanted, readers_file, readers_text};
-pub use volume::{RELAY, Volume, device_layer, network_layer};
+pub use volume::Volume;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -82,6 +83,7 @@ pub struct InlineFile {
     /// Path relative to the working directory.
     pub path: String,
     /// Content.
+    #[serde(with = "byte_string")]
     pub content: Arc<[u8]>,
     /// Permission bits, masked with `0o777`.
     pub mode: u32,
@@ -126,9 +128,17 @@ pub struct Launch {
     /// Root file system.
     pub image: Image,
     /// Read-only overlay directories, topmost first, with uploaded files in `<layer>/work`. An
-    /// unsandboxed run with its own directory gets copies. [`Volume`]s are also encoded in this
-    /// list.
+    /// unsandboxed run with its own directory gets copies.
     pub layers: Vec<PathBuf>,
+    /// Host files and directories to mount.
+    #[serde(default)]
+    pub volumes: Vec<Volume>,
+    /// Device files under `/dev` that the run may use.
+    #[serde(default)]
+    pub devices: Vec<PathBuf>,
+    /// Configuration directory of the network relay. Without one, a sandboxed run has only loopback.
+    #[serde(default)]
+    pub network: Option<PathBuf>,
     /// Storage for written files. For an unsandboxed run, [`Scratch::Disk`] provides the working
     /// directory but does not confine writes.
     pub scratch: Scratch,
@@ -382,6 +392,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// Stops all runs and the runtime's own processes. Later calls return `Unavailable`.
     fn shutdown(&self);
 }
+
+/// Command-line argument that starts this program as a run's network relay.
+pub const RELAY: &str = "network-relay";
 
 /// Directory of Prism's helper programs inside a sandbox. It is first on `PATH`.
 pub const TOOLS: &str = "/run/prism/bin";

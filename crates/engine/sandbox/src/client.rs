@@ -23,7 +23,7 @@ use prism_types::{Millis, RunId};
 use crate::hints;
 use crate::login::{self, Stay};
 use crate::supervisor::{moved_from, still_runs};
-use crate::wire::{self, Answer, Question, Reply, Request};
+use crate::wire::{Answer, ProtocolVersion, Question, Reply, Request};
 
 /// How a [`ProcessRuntime`] is opened.
 pub struct Config {
@@ -68,12 +68,14 @@ const ENDS_WITHIN: u32 = 1_000;
 
 type Waiting = HashMap<u64, SyncSender<Result<Answer, RuntimeError>>>;
 
+type VersionedSocket = (UnixStream, ProtocolVersion);
+
 struct Shared {
     dir: PathBuf,
     idle: Duration,
     stay: Stay,
     sink: EventSink,
-    writer: Mutex<Option<UnixStream>>,
+    writer: Mutex<Option<VersionedSocket>>,
     waiting: Mutex<Waiting>,
     next: AtomicU64,
     closed: AtomicBool,
@@ -152,6 +154,7 @@ fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
 /// A connection whose greeting is done.
 struct Connected {
     socket: UnixStream,
+    version: ProtocolVersion,
     life: u64,
     lost: bool,
 }
@@ -195,7 +198,7 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
         )));
     }
     if let Ok(Ok(mut connected)) = greet(socket) {
-        let asked = wire::frame(&Request::Shutdown, Vec::new());
+        let asked = connected.version.request_frame(&Request::Shutdown);
         let _gone_already = asked.and_then(|frame| connected.socket.write_all(&frame));
     }
     for _ in 0..ENDS_WITHIN {
@@ -211,17 +214,23 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
 
 fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
     socket.set_read_timeout(Some(PATIENCE))?;
-    socket.write_all(&wire::greeting())?;
     let mut theirs = [0; 8];
     socket.read_exact(&mut theirs)?;
-    if let Err(why) = wire::check_greeting(theirs) {
-        return Ok(Err(why));
-    }
-    let Reply::Hello { life, lost } = wire::read_frame(&mut socket)? else {
+    let version = match ProtocolVersion::of_greeting(theirs) {
+        Ok(version) => version,
+        Err(why) => return Ok(Err(why)),
+    };
+    socket.write_all(&version.greeting())?;
+    let Reply::Hello { life, lost } = version.read_reply(&mut socket)? else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
     };
     socket.set_read_timeout(None)?;
-    Ok(Ok(Connected { socket, life, lost }))
+    Ok(Ok(Connected {
+        socket,
+        version,
+        life,
+        lost,
+    }))
 }
 
 impl ProcessRuntime {
@@ -244,7 +253,7 @@ impl ProcessRuntime {
     /// Events of runs that are known already come first: `Started` for what runs, `Exited` for what is over and not forgotten.
     ///
     /// # Errors
-    /// `Unsupported` when it cannot run here or another version's supervisor runs; `Unavailable` when it cannot be reached.
+    /// `Unsupported` when it cannot run here or the supervisor's version is unsupported; `Unavailable` when it cannot be reached.
     pub fn open(config: Config) -> Result<Arc<Self>, RuntimeError> {
         if !config.only_ends {
             leave_old_place(&config.dir)?;
@@ -286,7 +295,7 @@ impl ProcessRuntime {
         let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let (to, from) = sync_channel(1);
         self.shared.waiting().insert(number, to);
-        let sent = self.send(&Request::Ask(number, question));
+        let sent = self.send(&Request::Ask { number, question });
         if sent.is_err() {
             self.shared.waiting().remove(&number);
         }
@@ -305,7 +314,7 @@ impl Drop for ProcessRuntime {
 }
 
 impl Shared {
-    fn writer(&self) -> MutexGuard<'_, Option<UnixStream>> {
+    fn writer(&self) -> MutexGuard<'_, Option<VersionedSocket>> {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -315,26 +324,28 @@ impl Shared {
 
     fn close(&self) {
         self.closed.store(true, Ordering::Release);
-        if let Some(socket) = self.writer().take() {
+        if let Some((socket, _)) = self.writer().take() {
             let _ = socket.shutdown(Shutdown::Both);
         }
     }
 
     /// Makes a connection the one that is written to, and returns its reading end.
-    fn take_up(&self, connected: &Connected) -> Result<UnixStream, RuntimeError> {
+    fn take_up(&self, connected: &Connected) -> Result<VersionedSocket, RuntimeError> {
         let writer = connected.socket.try_clone().map_err(unavailable)?;
         let reader = connected.socket.try_clone().map_err(unavailable)?;
-        *self.writer() = Some(writer);
-        Ok(reader)
+        *self.writer() = Some((writer, connected.version));
+        Ok((reader, connected.version))
     }
 
     fn send(&self, request: &Request) -> Result<(), RuntimeError> {
-        let bytes = wire::frame(request, Vec::new())
-            .map_err(|e| RuntimeError::Invalid(format!("cannot encode the request: {e}")))?;
+        // Encoded under the lock, because a replacement supervisor can have another version.
         let mut writer = self.writer();
-        let socket = writer
+        let (socket, version) = writer
             .as_mut()
             .ok_or_else(|| unavailable("it is restarting; try again in a moment"))?;
+        let bytes = version
+            .request_frame(request)
+            .map_err(|e| RuntimeError::Invalid(format!("cannot encode the request: {e}")))?;
         socket.write_all(&bytes).map_err(|e| {
             // Half a frame may be out: nothing more may follow it.
             *writer = None;
@@ -342,18 +353,18 @@ impl Shared {
         })
     }
 
-    fn live(&self, reader: UnixStream, life: u64) {
+    fn live(&self, reader: VersionedSocket, life: u64) {
         self.listen(reader, life);
         *self.over.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.over_now.notify_all();
     }
 
     /// Reads until the end, through any number of supervisors.
-    fn listen(&self, reader: UnixStream, mut life: u64) {
+    fn listen(&self, (reader, mut version): VersionedSocket, mut life: u64) {
         let mut reader = io::BufReader::with_capacity(64 << 10, reader);
         loop {
-            match wire::read_frame(&mut reader) {
-                Ok(Reply::Answer(number, answer)) => {
+            match version.read_reply(&mut reader) {
+                Ok(Reply::Answer { number, answer }) => {
                     if let Some(to) = self.waiting().remove(&number) {
                         let _ = to.send(answer);
                     }
@@ -369,11 +380,11 @@ impl Shared {
                     }
                     *self.writer() = None;
                     self.waiting().clear();
-                    let Some((next, next_life)) = self.reconnect(life) else {
+                    let Some(((next, next_version), next_life)) = self.reconnect(life) else {
                         return;
                     };
                     reader = io::BufReader::with_capacity(64 << 10, next);
-                    life = next_life;
+                    (version, life) = (next_version, next_life);
                 }
             }
         }
@@ -386,7 +397,7 @@ impl Shared {
     }
 
     /// Tries until it works or this runtime is closed.
-    fn reconnect(&self, life: u64) -> Option<(UnixStream, u64)> {
+    fn reconnect(&self, life: u64) -> Option<(VersionedSocket, u64)> {
         const FIRST: Duration = Duration::from_millis(20);
         const LONGEST: Duration = Duration::from_secs(5);
         let mut pause = FIRST;
@@ -437,25 +448,43 @@ impl Runtime for ProcessRuntime {
     }
 
     fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> Result<(), RuntimeError> {
-        self.ask(Question::Input(id.clone(), bytes.to_vec(), eof))
-            .map(drop)
+        self.ask(Question::Input {
+            id: id.clone(),
+            bytes: bytes.to_vec(),
+            eof,
+        })
+        .map(drop)
     }
 
     fn signal(&self, id: &RunId, signal: i32) -> Result<(), RuntimeError> {
-        self.ask(Question::Signal(id.clone(), signal)).map(drop)
+        self.ask(Question::Signal {
+            id: id.clone(),
+            signal,
+        })
+        .map(drop)
     }
 
     fn resize(&self, id: &RunId, rows: u16, columns: u16) -> Result<(), RuntimeError> {
-        self.ask(Question::Resize(id.clone(), rows, columns))
-            .map(drop)
+        self.ask(Question::Resize {
+            id: id.clone(),
+            rows,
+            columns,
+        })
+        .map(drop)
     }
 
     fn stop(&self, ids: &[RunId], grace: Millis) -> Result<(), RuntimeError> {
-        self.send(&Request::Stop(ids.to_vec(), grace))
+        self.send(&Request::Stop {
+            ids: ids.to_vec(),
+            grace,
+        })
     }
 
     fn renew(&self, ids: &[RunId], until: BootMs) -> Result<(), RuntimeError> {
-        self.send(&Request::Renew(ids.to_vec(), until))
+        self.send(&Request::Renew {
+            ids: ids.to_vec(),
+            until,
+        })
     }
 
     fn forget(&self, ids: &[RunId]) -> Result<(), RuntimeError> {
@@ -497,7 +526,7 @@ impl Runtime for ProcessRuntime {
             return None;
         }
         let writer = self.shared.writer();
-        let supervisor = rustix::net::sockopt::socket_peercred(writer.as_ref()?)
+        let supervisor = rustix::net::sockopt::socket_peercred(&writer.as_ref()?.0)
             .ok()?
             .pid;
         let supervisor = PathBuf::from(format!("/proc/{supervisor}"));

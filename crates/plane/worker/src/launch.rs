@@ -130,20 +130,17 @@ fn scratch_of(
     }
 }
 
-/// The folders of this machine that a task sees, as layers.
-fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<PathBuf>, RuntimeError> {
+/// Returns the host directories that a task mounts.
+fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<Volume>, RuntimeError> {
     if !spec.volumes.is_empty() && !config.allow_plain {
         return Err(RuntimeError::Unsupported(
             "this node does not allow mounting host directories; start it with --allow-plain, or remove `volumes`".to_owned(),
         ));
     }
-    let volume = |v: &VolumeSpec| {
-        let volume = Volume {
-            path: v.path.clone().into(),
-            at: v.at.clone().into(),
-            read_only: v.read_only,
-        };
-        volume.into_layer()
+    let volume = |v: &VolumeSpec| Volume {
+        path: v.path.clone().into(),
+        at: v.at.clone().into(),
+        read_only: v.read_only,
     };
     Ok(spec.volumes.iter().map(volume).collect())
 }
@@ -247,8 +244,8 @@ pub(crate) fn task(
     inline.extend(private.map_err(|e| {
         RuntimeError::Unavailable(format!("the files of the job cannot be read: {e}"))
     })?);
-    let mut layers = inputs::layers(&config.data_dir, job, spec, task.index);
-    layers.extend(volumes(config, spec)?);
+    let layers = inputs::layers(&config.data_dir, job, spec, task.index);
+    let volumes = volumes(config, spec)?;
     let resources = spec.resources_of(task.index);
     let is_aggregate = spec.sweep().is_some_and(|s| s.is_aggregate(task.index));
     let scratch = scratch_of(config, &id, resources, isolation, spec.has_outputs());
@@ -257,6 +254,9 @@ pub(crate) fn task(
         isolation,
         image,
         layers,
+        volumes,
+        devices: Vec::new(),
+        network: None,
         scratch,
         program: Some(Program {
             argv: command.argv,
@@ -311,6 +311,9 @@ pub(crate) fn sandbox(
         isolation: Isolation::Sandboxed,
         image,
         layers: Vec::new(),
+        volumes: Vec::new(),
+        devices: Vec::new(),
+        network: None,
         scratch: match config.sandboxes_in_memory {
             true => Scratch::Memory {
                 bytes: disk_of(spec).min(Bytes(spec.resources.memory.max(MEMORY_MIN).0 / 2)),

@@ -28,7 +28,8 @@ fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, Tree)> {
 
 pub fn open(launch: &Launch) -> Step<Devices> {
     let files = launch
-        .devices()
+        .devices
+        .iter()
         .map(|path| open_one(path).step(format_args!("mount {}", path.display())));
     let sys = || -> io::Result<Tree> {
         // An ordinary account cannot leave out what is mounted beneath.
@@ -37,7 +38,10 @@ pub fn open(launch: &Launch) -> Step<Devices> {
         tree.restrict(true, None)?;
         Ok(tree)
     };
-    let is_amd = launch.devices().any(|path| path == Path::new("/dev/kfd"));
+    let is_amd = launch
+        .devices
+        .iter()
+        .any(|path| path == Path::new("/dev/kfd"));
     Ok(Devices {
         files: files.collect::<Step<_>>()?,
         sys: is_amd.then(sys).transpose().step("mount /sys")?,

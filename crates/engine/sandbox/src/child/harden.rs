@@ -29,7 +29,10 @@ impl Who {
             std::fs::read_to_string("/proc/self/uid_map")
                 .is_ok_and(|map| map.split_whitespace().skip(2).eq(["1"]))
         };
-        match ctx.user.is_some() && launch.volumes().any(|volume| !volume.read_only) && is_alone() {
+        match ctx.user.is_some()
+            && launch.volumes.iter().any(|volume| !volume.read_only)
+            && is_alone()
+        {
             true => Self::BoundTask,
             false => Self::Task,
         }

@@ -274,7 +274,7 @@ fn move_in(
     files: &[InlineFile],
 ) -> Step<Each> {
     root::change()?;
-    let has_volumes = launch.volumes().next().is_some() || launch.devices().next().is_some();
+    let has_volumes = !launch.volumes.is_empty() || !launch.devices.is_empty();
     let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
@@ -290,7 +290,7 @@ fn move_in(
 
 /// The mask for a task's new files.
 fn umask_of(launch: &Launch) -> u32 {
-    launch.volumes().next().map_or(0o022, |_| own_umask())
+    launch.volumes.first().map_or(0o022, |_| own_umask())
 }
 
 /// Puts this process under the limits of its run, or where it has no group, before the server among those that the kernel may kill.
@@ -304,7 +304,7 @@ fn join_group(grouped: bool, joins: &[BorrowedFd<'_>]) -> Step<()> {
 /// Bytes that one file of it may have; 0 for no such limit, as the kernel's would be for those in the machine's own folders too.
 fn disk_of(launch: &Launch) -> u64 {
     match &launch.scratch {
-        Scratch::Disk { bytes, .. } if launch.volumes().next().is_none() => bytes.0,
+        Scratch::Disk { bytes, .. } if launch.volumes.is_empty() => bytes.0,
         Scratch::Disk { .. } => 0,
         Scratch::Memory { .. } => 0,
     }

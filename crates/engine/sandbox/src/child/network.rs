@@ -30,12 +30,12 @@ impl Sockets {
 pub fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &prism_runtime::Launch) -> Step<()> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
-    if launch.network().is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
+    if launch.network.is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
         let _read_only = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
     }
-    launch.network().map_or(Ok(()), |dir| {
+    launch.network.as_deref().map_or(Ok(()), |dir| {
         crate::relay::join(dir, &launch.id).step("network")
     })
 }

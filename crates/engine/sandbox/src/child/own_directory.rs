@@ -25,14 +25,14 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
         fs::create_dir_all(dir).step(format_args!("create directory {}", dir.display()))?;
     }
     // The topmost layer comes last and wins.
-    for layer in launch.laid_over().rev() {
+    for layer in launch.layers.iter().rev() {
         let sent = layer.join("work");
         copy(&sent, &work).step(format_args!("copy the files in {}", sent.display()))?;
     }
-    for volume in launch.volumes() {
-        show(&volume, &work)?;
+    for volume in &launch.volumes {
+        show(volume, &work)?;
         if !volume.read_only {
-            show(&volume, &scratch.join(Volume::LINKS))?;
+            show(volume, &scratch.join(Volume::LINKS))?;
         }
     }
     // The link is to the folder above: `cp -r` and `tar` would take one at the end of a path for all that there is.

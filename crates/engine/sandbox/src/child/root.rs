@@ -40,12 +40,12 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
         Image::Host => &[][..],
         Image::Layers(layers) => layers,
     };
-    let count = launch.laid_over().count() + image.len();
+    let count = launch.layers.len() + image.len();
     // One more is kept for the skeleton.
     if count >= MAX_LAYERS {
         return Err(format!("{count} layers exceed the limit of {}", MAX_LAYERS - 1).into());
     }
-    let layers = launch.laid_over().chain(image).map(|layer| {
+    let layers = launch.layers.iter().chain(image).map(|layer| {
         detach(ctx, layer, true, place).step(format_args!("mount layer {}", layer.display()))
     });
     let scratch = match &launch.scratch {
@@ -302,7 +302,8 @@ fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> Step<()> {
     let flags = NO_POWERS | libc::MS_NOEXEC | libc::MS_RDONLY;
     // CUDA names its threads through their files, and does not start if it cannot.
     if launch
-        .devices()
+        .devices
+        .iter()
         .any(|file| file == Path::new("/dev/nvidiactl"))
     {
         devices::mount_proc(&at, flags).step("mount /proc")?;

@@ -28,7 +28,7 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<S
     // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
     let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
     let mut sources = Vec::new();
-    for volume in launch.volumes() {
+    for volume in launch.volumes.iter().cloned() {
         let failed = |e| source_error(&volume.path, e);
         let found = fs::metadata(&volume.path).map_err(failed)?;
         if ctx.template.owners != Owners::Same {
@@ -79,7 +79,8 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
             found => found.step(format_args!("mount {}", path.display()))?.f_flag,
         };
         let is_named_so = launch
-            .volumes()
+            .volumes
+            .iter()
             .any(|other| other.read_only && other.path == path);
         let read_only = volume.read_only
             || is_named_so

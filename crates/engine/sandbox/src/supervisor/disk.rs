@@ -74,7 +74,7 @@ impl Account {
                 dir: dir.clone(),
                 bytes: bytes.0,
                 files: files(bytes.0),
-                volumes: launch.volumes().map(|volume| volume.at).collect(),
+                volumes: launch.volumes.iter().map(|it| it.at.clone()).collect(),
                 found: (0, 0),
                 next: None,
                 wait: SOON,

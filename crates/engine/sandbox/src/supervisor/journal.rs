@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use prism_faults::point;
 use prism_runtime::{Observed, sealed};
-use prism_types::RunId;
+use prism_types::{RunId, named};
 use serde::{Deserialize, Serialize};
 
-/// One line of it. The order of variants is its format.
+/// A journal entry. Legacy records depend on the order of the variants.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Record {
     /// A run, as it began or as it ended.
@@ -161,12 +161,47 @@ impl Journal {
 }
 
 fn append(out: &mut Vec<u8>, record: &Record) {
-    let body = postcard::to_stdvec(record).expect("a record of plain data always has a form");
+    let at = out.len();
+    out.extend([0; HEAD]);
+    *out = named::append(record, std::mem::take(out)).expect("paths in requests are UTF-8");
+    let (head, body) = out[at..].split_at_mut(HEAD);
+    head.copy_from_slice(&header(body));
+}
+
+fn header(body: &[u8]) -> [u8; HEAD] {
     let length = u32::try_from(body.len()).expect("a record is small");
-    let head = [length, checksum(&body)].map(u32::to_le_bytes).concat();
-    out.extend(&head);
-    out.extend(checksum(&head).to_le_bytes());
-    out.extend(body);
+    let mut head = [0; HEAD];
+    head[..4].copy_from_slice(&length.to_le_bytes());
+    head[4..8].copy_from_slice(&checksum(body).to_le_bytes());
+    let sum = checksum(&head[..8]);
+    head[8..].copy_from_slice(&sum.to_le_bytes());
+    head
+}
+
+/// Detects the encoding per record: on a full disk, a legacy file cannot be rewritten and gets named
+/// records appended.
+fn decode(body: &[u8]) -> Option<Record> {
+    match body.first()? {
+        // A postcard variant index. A named record starts with a map marker.
+        0 | 1 => legacy::decode(body),
+        _ => named::decode(body).ok(),
+    }
+}
+
+mod legacy {
+    //! Reads the postcard records of version 4 supervisors.
+
+    use super::Record;
+
+    pub(super) fn decode(body: &[u8]) -> Option<Record> {
+        let mut record: Record = postcard::from_bytes(body).ok()?;
+        if let Record::Run(run) = &mut record
+            && let Some(report) = &mut run.exited
+        {
+            report.infer_legacy_notes();
+        }
+        Some(record)
+    }
 }
 
 /// FNV-1a: tells a torn record from a whole one.
@@ -201,14 +236,14 @@ fn replay(bytes: &[u8]) -> (BTreeMap<RunId, Observed>, usize, Option<&'static st
         if checksum(body) != number(1) {
             return (runs, at, Some("a record does not match its checksum"));
         }
-        match postcard::from_bytes(body) {
-            Ok(Record::Run(run)) => {
+        match decode(body) {
+            Some(Record::Run(run)) => {
                 runs.insert(run.id.clone(), run);
             }
-            Ok(Record::Forgotten(ids)) => ids.iter().for_each(|id| {
+            Some(Record::Forgotten(ids)) => ids.iter().for_each(|id| {
                 runs.remove(id);
             }),
-            Err(_) => return (runs, at, Some("a record cannot be read")),
+            None => return (runs, at, Some("a record cannot be read")),
         }
         at += HEAD + body.len();
     }
@@ -322,5 +357,23 @@ mod tests {
         journal.flush().unwrap();
         let (_, runs) = Journal::open(&path).unwrap();
         assert_eq!(runs.into_values().collect::<Vec<_>>(), [run(1), run(2)]);
+    }
+
+    #[test]
+    fn legacy_and_named_records_are_read_from_one_file() {
+        let old: [&[u8]; 3] = [
+            b"\x00\x02r1\x07\x09\x05/logs\x00",
+            b"\x00\x02r2\x07\x09\x05/logs\x00",
+            b"\x01\x01\x02r1",
+        ];
+        let mut bytes = start();
+        for body in old {
+            bytes.extend(header(body));
+            bytes.extend(body);
+        }
+        append(&mut bytes, &Record::Run(run(3)));
+        let (runs, whole, damage) = replay(&bytes);
+        assert_eq!((whole, damage), (bytes.len(), None));
+        assert_eq!(runs.into_values().collect::<Vec<_>>(), [run(2), run(3)]);
     }
 }

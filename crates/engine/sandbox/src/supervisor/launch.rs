@@ -250,7 +250,7 @@ impl Supervisor {
         let keep = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, keep)?;
         self.leave_files(&stdio)?;
-        if let Some(dir) = launch.network().filter(|_| sandboxed) {
+        if let Some(dir) = launch.network.as_deref().filter(|_| sandboxed) {
             crate::relay::start(dir, &launch.id)?;
         }
         let mut apart = None;

@@ -4,9 +4,9 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
-use serde::Serialize;
+use prism_types::named;
 
-use crate::wire::{self, Request};
+use crate::wire::{self, ProtocolVersion, Reply, Request};
 
 /// What waits for a daemon that does not read; past it the daemon is cut off, and is told everything when it comes back.
 const MAX_WAITING: usize = 128 << 20;
@@ -36,7 +36,7 @@ impl Peer {
         Ok(Self {
             socket,
             incoming: Vec::new(),
-            outgoing: wire::greeting().to_vec(),
+            outgoing: ProtocolVersion::Current.greeting().to_vec(),
             sent: 0,
             greeted: false,
             waits: false,
@@ -81,7 +81,9 @@ impl Peer {
             let Some(greeting) = self.incoming.first_chunk::<8>() else {
                 return Ok(out);
             };
-            wire::check_greeting(*greeting).map_err(io::Error::other)?;
+            if *greeting != ProtocolVersion::Current.greeting() {
+                return Err(io::Error::other("the daemon uses another protocol version"));
+            }
             self.greeted = true;
             at = 8;
         }
@@ -90,7 +92,7 @@ impl Peer {
             let Some(body) = self.incoming.get(at + 4..at + 4 + length) else {
                 break;
             };
-            out.push(postcard::from_bytes(body).map_err(io::Error::other)?);
+            out.push(named::decode(body).map_err(io::Error::other)?);
             at += 4 + length;
         }
         self.incoming.drain(..at);
@@ -105,13 +107,13 @@ impl Peer {
     ///
     /// # Errors
     /// When too much waits already.
-    pub fn send<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
+    pub fn send(&mut self, reply: &Reply) -> io::Result<()> {
         if self.outgoing.len() - self.sent > MAX_WAITING {
             return Err(io::Error::other(
                 "the daemon is not reading from its socket",
             ));
         }
-        self.outgoing = wire::frame(value, std::mem::take(&mut self.outgoing))?;
+        self.outgoing = wire::named_frame(reply, std::mem::take(&mut self.outgoing))?;
         Ok(())
     }
 

@@ -76,7 +76,8 @@ impl Supervisor {
         stdio: &Stdio,
     ) -> Option<std::io::Result<(Apart, u32)>> {
         let program = launch.program.as_ref()?;
-        let is_sent = !launch.files.is_empty() || !launch.layers.is_empty();
+        let is_sent =
+            !launch.files.is_empty() || !launch.layers.is_empty() || !launch.volumes.is_empty();
         if self.launcher.is_some() || program.tty.is_some() || is_sent {
             return None;
         }

@@ -132,17 +132,20 @@ impl Supervisor {
         match request {
             Request::Launch(batch) => self.accept_launches(batch),
             Request::Exec(exec) => self.accept_exec(exec),
-            Request::Stop(ids, grace) => {
+            Request::Stop { ids, grace } => {
                 self.give_back(&self.queue.without_lane(&ids));
                 self.shortage.stop(&ids);
                 self.stop_early(&ids);
                 self.stop(&ids, grace);
             }
             Request::Forget(ids) => self.forget(ids),
-            Request::Renew(ids, until) => self.renew(&ids, until),
+            Request::Renew { ids, until } => self.renew(&ids, until),
             Request::Shutdown => self.shut_down(),
-            Request::Ask(number, question) => {
-                let answer = Reply::Answer(number, self.answer(question));
+            Request::Ask { number, question } => {
+                let answer = Reply::Answer {
+                    number,
+                    answer: self.answer(question),
+                };
                 let sent = self.peers[n].as_mut().map(|peer| peer.send(&answer));
                 if sent.is_some_and(|s| s.is_err()) {
                     self.drop_peer(n);
@@ -188,9 +191,9 @@ impl Supervisor {
 
     fn answer(&mut self, question: Question) -> Result<Answer, RuntimeError> {
         match question {
-            Question::Input(id, bytes, eof) => self.feed(&id, &bytes, eof),
-            Question::Signal(id, signal) => self.signal(&id, signal),
-            Question::Resize(id, rows, columns) => {
+            Question::Input { id, bytes, eof } => self.feed(&id, &bytes, eof),
+            Question::Signal { id, signal } => self.signal(&id, signal),
+            Question::Resize { id, rows, columns } => {
                 let run = self.live(&id)?;
                 let terminal = run.terminal.as_ref().ok_or_else(|| {
                     RuntimeError::Invalid(format!("{} has no terminal", id.label()))

@@ -65,10 +65,11 @@ impl Reusable {
         fn shape(it: &Launch) -> impl PartialEq {
             let job = it.id.as_task().map(|task| task.job);
             let cwd = it.program.as_ref().map(|program| &program.cwd);
-            (job, cwd, &it.image, &it.layers, &it.scratch, &it.limits)
+            let mounts = (&it.image, &it.layers, &it.volumes, &it.scratch);
+            (job, cwd, mounts, &it.limits)
         }
         shape(&self.first) == shape(launch)
-            && (self.built.elapsed() < WITH_VOLUMES || launch.volumes().next().is_none())
+            && (self.built.elapsed() < WITH_VOLUMES || launch.volumes.is_empty())
     }
 
     /// Notes what a task has used that is over.
@@ -104,7 +105,7 @@ impl Reusable {
 impl Supervisor {
     /// Whether a task may run in one. Another attempt never does: it is to owe nothing to where the last one failed.
     pub(super) fn may_reuse(&self, launch: &Launch) -> bool {
-        child::is_silent(launch) && launch.network().is_none() && launch.devices().next().is_none()
+        child::is_silent(launch) && launch.network.is_none() && launch.devices.is_empty()
             && launch.id.as_task().is_some_and(|task| task.attempt == 1)
             && launch
                 .program
@@ -113,7 +114,7 @@ impl Supervisor {
             && matches!(launch.scratch, Scratch::Memory { .. })
             && !(1..OPEN_FILES).contains(&launch.limits.nofile)
             // Its first process may have no power over the modes of files left when it writes these.
-            && (self.user.is_none() || launch.files.is_empty() || launch.volumes().all(|it| it.read_only))
+            && (self.user.is_none() || launch.files.is_empty() || launch.volumes.iter().all(|it| it.read_only))
             && !self.template.shares_proc
             && spawner::fits(launch)
             && self.own_names().is_some()

@@ -26,6 +26,7 @@ pub(super) const NOT_STARTED: &str = "stopped before it started";
 
 /// What was asked for and has not begun.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly every value is a launch")]
 pub enum Asked {
     /// A run.
     Launch(Launch),

@@ -363,6 +363,9 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         isolation: Isolation::Sandboxed,
         image: Image::Host,
         layers: vec![at.join("sent")],
+        volumes: Vec::new(),
+        devices: Vec::new(),
+        network: None,
         scratch: if on_disk {
             let dir = at.join("scratch");
             fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;

@@ -169,7 +169,7 @@ fn clearing_a_sandbox_spares_its_volumes() {
         };
         let script = format!(": >{at}/kept.$$; : >/tmp/other; : >/work/other; {then}");
         run(&node, (n, 8), &script, |_, launch| {
-            launch.layers = vec![volume.clone().into_layer()]
+            launch.volumes = vec![volume.clone()]
         });
         let files = fs::read_dir(&path).unwrap().flatten();
         assert_eq!(
@@ -220,7 +220,7 @@ fn files_that_others_left_in_memory_take_none_of_a_tasks() {
     };
     let script = "dd if=/dev/zero of=/dev/null bs=22M count=1 && head -c 2M /dev/zero >out/$$";
     run(&node, (1, 20), script, |_, launch| {
-        launch.layers = vec![volume.clone().into_layer()];
+        launch.volumes = vec![volume.clone()];
         launch.limits.memory = prism_types::Bytes(32 << 20);
     });
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 20);

@@ -140,6 +140,9 @@ impl Node {
             isolation: Isolation::Sandboxed,
             image: Image::Host,
             layers: Vec::new(),
+            volumes: Vec::new(),
+            devices: Vec::new(),
+            network: None,
             scratch: Scratch::Memory {
                 bytes: Bytes(64 << 20),
             },

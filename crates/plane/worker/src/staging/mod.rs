@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_content::{Store, entries};
-use prism_runtime::{Launch, Volume, device_layer};
+use prism_runtime::{Launch, Volume};
 use prism_spec::{Attachments, ImageRef, JobSpec, TASK_DIR};
 use prism_types::{Env, Id, JobId};
 
@@ -23,23 +23,28 @@ use crate::session::Shared;
 #[derive(Debug, Default)]
 pub(crate) struct Staged {
     pub layers: Vec<PathBuf>,
+    pub volumes: Vec<Volume>,
+    pub devices: Vec<PathBuf>,
+    pub network: Option<PathBuf>,
     pub env: Env,
 }
 
 impl Staged {
     fn show(&mut self, path: impl Into<PathBuf>, at: impl Into<PathBuf>, read_only: bool) {
-        self.layers.push(
-            Volume {
-                path: path.into(),
-                at: at.into(),
-                read_only,
-            }
-            .into_layer(),
-        );
+        self.volumes.push(Volume {
+            path: path.into(),
+            at: at.into(),
+            read_only,
+        });
     }
 
     pub(crate) fn add_to(&self, launch: &mut Launch) {
         launch.layers.extend(self.layers.iter().cloned());
+        launch.volumes.extend_from_slice(&self.volumes);
+        launch.devices.extend_from_slice(&self.devices);
+        if self.network.is_some() {
+            launch.network.clone_from(&self.network);
+        }
         if let Some(program) = &mut launch.program {
             program.env.extend(self.env.iter());
         }
@@ -86,9 +91,7 @@ pub(crate) fn stage(
             .devices
             .get(name)
             .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
-        staged
-            .layers
-            .extend(files.iter().map(|file| device_layer(file)));
+        staged.devices.extend_from_slice(files);
     }
     secrets::stage(shared, owner, (image, attached), &mut staged).map_err(of("secrets"))?;
     Ok(staged)

@@ -183,7 +183,7 @@ pub(super) fn stage(
     staged.env = variables(config, owner, attached)?;
     if attached.has_network() {
         let files = settings.write(&dir, prism_content::roots_pem)?;
-        staged.layers.push(prism_runtime::network_layer(&dir));
+        staged.network = Some(dir);
         staged.show(files.resolver, "/etc/resolv.conf", true);
         if let Some(roots) = files.roots {
             let own = super::images::read(shared, image, BUNDLE).unwrap_or_default();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use find::{Gpu, find};
 use prism_content::entries;
-use prism_runtime::{Image, Isolation, Launch, device_layer};
+use prism_runtime::{Image, Isolation, Launch};
 use prism_types::{Env, MilliGpu, RunId};
 use serde::{Deserialize, Serialize};
 
@@ -173,13 +173,13 @@ impl Gpus {
             &["/dev/kfd"]
         };
         let common = common.iter().map(Path::new).filter(|file| file.exists());
-        staged.layers.extend(
+        staged.devices.extend(
             claim
                 .files
                 .iter()
                 .map(PathBuf::as_path)
                 .chain(common)
-                .map(device_layer),
+                .map(Path::to_path_buf),
         );
         if is_nvidia && has_image {
             for (name, path) in find::driver_libraries() {

@@ -3,6 +3,7 @@
 use std::fmt::{self, Display, Write};
 use std::ops::Range;
 
+use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Variables, each name once, in the order in which they were first set. Serialized as a list of pairs.
@@ -124,7 +125,81 @@ impl Serialize for Env {
 
 impl<'de> Deserialize<'de> for Env {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Vec::<(String, String)>::deserialize(from).map(Self::from_iter)
+        from.deserialize_seq(EnvVisitor)
+    }
+}
+
+/// Decodes directly into the shared buffer, without allocating for each variable.
+struct EnvVisitor;
+
+impl<'de> Visitor<'de> for EnvVisitor {
+    type Value = Env;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of variables")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut pairs: A) -> Result<Env, A::Error> {
+        let mut env = Env::for_task();
+        while pairs.next_element_seed(PairSeed(&mut env))?.is_some() {}
+        Ok(env)
+    }
+}
+
+/// Sets one variable.
+struct PairSeed<'a>(&'a mut Env);
+
+impl<'de> DeserializeSeed<'de> for PairSeed<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_tuple(2, self)
+    }
+}
+
+impl<'de> Visitor<'de> for PairSeed<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a name and a value")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut pair: A) -> Result<(), A::Error> {
+        let env = self.0;
+        let name = pair.next_element_seed(TextSeed(&mut *env))?;
+        let name = name.ok_or_else(|| A::Error::missing_field("name"))?;
+        let value = pair.next_element_seed(TextSeed(&mut *env))?;
+        let value = value.ok_or_else(|| A::Error::missing_field("value"))?;
+        match env.position(env.at(&name)) {
+            Some(n) => env.spans[n][1] = value,
+            None => env.spans.push([name, value]),
+        }
+        Ok(())
+    }
+}
+
+/// Appends a string to the buffer and returns its span.
+struct TextSeed<'a>(&'a mut Env);
+
+impl<'de> DeserializeSeed<'de> for TextSeed<'_> {
+    type Value = Range<u32>;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Range<u32>, D::Error> {
+        from.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for TextSeed<'_> {
+    type Value = Range<u32>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Range<u32>, E> {
+        let start = self.0.end();
+        self.0.text.push_str(text);
+        Ok(start..self.0.end())
     }
 }
 
@@ -143,5 +218,13 @@ mod tests {
             [("A", "22"), ("C", ""), ("D", "4")]
         );
         assert_eq!((env.get("A"), env.get("B")), (Some("22"), None));
+    }
+
+    #[test]
+    fn decoding_keeps_the_last_value_of_a_repeated_name() {
+        let pairs = [("A", "1"), ("B", ""), ("A", "ä")];
+        let bytes = crate::named::append(pairs.as_slice(), Vec::new()).unwrap();
+        let env: Env = crate::named::decode(&bytes).unwrap();
+        assert_eq!(Vec::from_iter(env.iter()), [("A", "ä"), ("B", "")]);
     }
 }

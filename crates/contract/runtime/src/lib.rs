@@ -163,6 +163,15 @@ pub struct Launch {
     pub lease: Option<BootMs>,
 }
 
+impl Launch {
+    /// Whether the run is a sandbox or a workload. A workload has a main program and an instance's
+    /// run ID. After [`Runtime::forget`], an instance can be launched again with the same ID, files
+    /// and logs. Log offsets then continue; each report counts only its own run's output.
+    pub fn is_instance(&self) -> bool {
+        self.program.is_none() || self.id.is_instance()
+    }
+}
+
 /// A program to run inside a running sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exec {
@@ -371,8 +380,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns the host path of a sandbox's root (`/proc/<pid>/root`).
     ///
     /// # Errors
-    /// `NotFound` if the sandbox is not running.
+    /// `NotFound` if the sandbox is not running; `Unsupported` for an unsandboxed workload.
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError>;
+
+    /// Whether workloads work as [`Launch::is_instance`] describes. A supervisor adopted from an older
+    /// release runs them as tasks: it overwrites their logs and does not keep their files durable.
+    fn supports_workloads(&self) -> bool {
+        true
+    }
 
     /// Returns the parent cgroup (v2) of all runs, if any.
     fn group(&self) -> Option<PathBuf> {

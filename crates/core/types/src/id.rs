@@ -229,6 +229,11 @@ impl RunId {
         parts.next().is_none().then_some(task)
     }
 
+    /// Whether this is the run of a long-lived instance: `s.<id>`.
+    pub fn is_instance(&self) -> bool {
+        self.0.starts_with("s.")
+    }
+
     /// The text.
     pub fn as_str(&self) -> &str {
         &self.0

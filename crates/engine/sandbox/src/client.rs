@@ -512,6 +512,10 @@ impl Runtime for ProcessRuntime {
         }
     }
 
+    fn supports_workloads(&self) -> bool {
+        !matches!(*self.shared.writer(), Some((_, ProtocolVersion::Legacy)))
+    }
+
     fn group(&self) -> Option<PathBuf> {
         let (instance, _) = crate::supervisor::instance(&self.shared.dir);
         crate::cgroup::parent_of_v2(&instance)

@@ -220,10 +220,10 @@ fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sour
     // Attributes of a normal user's own overlay live where a normal user may write them. Root's has to leave out what some
     // distributions turn on: an upper layer that refers to those below is no snapshot. A task has none taken, and may rename the
     // directories that were sent with it.
-    let more = match (ctx.user, &launch.program) {
+    let more = match (ctx.user, launch.is_instance()) {
         (Some(_), _) => "userxattr",
-        (None, None) => "redirect_dir=off,metacopy=off",
-        (None, Some(_)) => "redirect_dir=on,metacopy=off",
+        (None, true) => "redirect_dir=off,metacopy=off",
+        (None, false) => "redirect_dir=on,metacopy=off",
     };
     let options = format!(
         "lowerdir={},upperdir=upper,workdir=work,{more}",
@@ -235,7 +235,7 @@ fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sour
         mounts::mount("overlay", at, "overlay", NO_POWERS, options)
     };
     // A task's files go with it. Without this its end waits until the whole disk is written, whoever's files are on it.
-    let brief = on_disk && launch.program.is_some();
+    let brief = on_disk && !launch.is_instance();
     let mounted = match brief.then(|| mount(&format!("{options},volatile"))) {
         Some(Ok(())) => Ok(()),
         Some(Err(_)) => {
@@ -403,7 +403,7 @@ pub fn add_terminals() -> Step<()> {
 
 /// Makes inside, where no link can lead out, what an image may lack.
 pub fn finish(launch: &Launch) {
-    if launch.image != Image::Host && launch.program.is_none() {
+    if launch.image != Image::Host && launch.is_instance() {
         let _there_from_an_earlier_start = super::user::add_tools(Path::new("/"));
     }
 }

@@ -136,22 +136,18 @@ impl Supervisor {
         if unsaved.iter().any(|stream| !stream.waits_for_reader()) {
             super::output_backlog::make_room(&run);
         }
-        let (id, sandbox) = (run.id, run.kind == Kind::Sandbox);
         self.tell_of(observed, start_error, unsaved);
-        if sandbox {
-            self.exec_early(id);
+        if run.is_instance() {
+            self.exec_early(run.id);
         }
     }
 
-    /// A sandbox is over: so are commands that only waited for others in it, and its timers must not meet its next start.
+    /// An instance is over: so are commands that only waited for others in it, and its timers must not meet its next start.
     fn finish_inside(&mut self, index: usize) {
-        let Some(run) = self.runs[index]
-            .as_ref()
-            .filter(|run| run.kind == Kind::Sandbox)
-        else {
+        let Some(run) = self.runs[index].as_ref().filter(|run| run.is_instance()) else {
             return;
         };
-        if run.saves {
+        if run.saves || run.kind != Kind::Sandbox {
             self.timers.retain(|Reverse((_, id, _))| *id != run.id);
         }
         for command in self.inner(index).take(run.inner).collect::<Vec<_>>() {
@@ -298,6 +294,7 @@ impl Supervisor {
         match run.kind {
             Kind::Exec(_) => return self.signal_command(index, libc::SIGTERM),
             Kind::Sandbox => return self.terminate_sandbox(index),
+            Kind::Task if run.is_instance() => return self.terminate_sandbox(index),
             Kind::Task | Kind::Plain => {}
         }
         let mut all = procfs::descendants(run.pid);

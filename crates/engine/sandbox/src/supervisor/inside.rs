@@ -83,7 +83,9 @@ impl Supervisor {
         let sandbox = self.runs[parent]
             .as_ref()
             .ok_or("the sandbox no longer exists")?;
-        if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || sandbox.ending.is_some() {
+        // A main program that exits at once can be reaped before its start is announced.
+        let has_ended = sandbox.ending.is_some() || !self.by_pid.contains_key(&sandbox.pid);
+        if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || has_ended {
             return Err(format!("{} is not a running sandbox", exec.inside));
         }
         let each = super::write_blocking::limits_in(sandbox);

@@ -170,7 +170,7 @@ impl Supervisor {
         }
         let found = self.slot_for(launch);
         let (slot, mut reusable) = found.inspect_err(|_| self.free.push(index))?;
-        let crowding = match held || launch.program.is_none() {
+        let crowding = match held || launch.is_instance() {
             true => Crowding::default(),
             false => self.give_processors(index, launch.limits.cpu),
         };
@@ -250,6 +250,11 @@ impl Supervisor {
         let keep = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, keep)?;
         self.leave_files(&stdio)?;
+        if launch.is_instance() {
+            for stream in ends.streams.iter_mut().flatten() {
+                stream.append_to_existing();
+            }
+        }
         if let Some(dir) = launch.network.as_deref().filter(|_| sandboxed) {
             crate::relay::start(dir, &launch.id)?;
         }

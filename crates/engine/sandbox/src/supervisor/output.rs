@@ -52,6 +52,8 @@ impl Stream {
                 keep,
                 file: None,
                 offset: 0,
+                first_offset: 0,
+                must_resume: false,
                 starts: VecDeque::new(),
                 held: Vec::new(),
                 trouble: None,
@@ -59,6 +61,11 @@ impl Stream {
                 waits_for_reader: false,
             },
         }
+    }
+
+    /// Continues the segments of earlier launches, which count against the same size limit.
+    pub fn append_to_existing(&mut self) {
+        self.segments.must_resume = true;
     }
 
     /// Until then output is kept for a reader that is about to come: of a command that somebody has asked for just now.
@@ -150,12 +157,13 @@ impl Stream {
 
     /// Bytes that came and are not kept any more.
     pub fn dropped(&self) -> u64 {
-        self.segments.starts.front().copied().unwrap_or(0)
+        let oldest = self.segments.starts.front().copied().unwrap_or(0);
+        oldest.saturating_sub(self.segments.first_offset)
     }
 
     /// Bytes that came so far.
     pub fn bytes(&self) -> u64 {
-        self.segments.offset + self.segments.held.len() as u64
+        self.segments.offset - self.segments.first_offset + self.segments.held.len() as u64
     }
 
     /// Why output was not kept, if that happened.
@@ -199,6 +207,10 @@ pub struct Segments {
     keep: u64,
     file: Option<File>,
     offset: u64,
+    /// Offset of this run's first byte. Earlier launches wrote the bytes before it.
+    first_offset: u64,
+    /// Whether existing segments must be loaded before the first write.
+    must_resume: bool,
     starts: VecDeque<u64>,
     held: Vec<u8>,
     trouble: Option<String>,
@@ -293,9 +305,33 @@ impl Segments {
         Ok(taken)
     }
 
+    /// Loads the existing segments and reopens the newest. Changes nothing on failure.
+    fn resume(&mut self) -> io::Result<()> {
+        let prefix = format!("{}.", self.name);
+        let mut starts: Vec<u64> = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
+            let name = entry?.file_name();
+            let digits = name.to_str().and_then(|name| name.strip_prefix(&prefix));
+            starts.extend(digits.and_then(|digits| digits.parse::<u64>().ok()));
+        }
+        starts.sort_unstable();
+        if let Some(&newest) = starts.last() {
+            let file = File::options().append(true).open(self.path(newest))?;
+            self.offset = newest + file.metadata()?.len();
+            self.first_offset = self.offset;
+            self.file = Some(file);
+        }
+        self.starts = starts.into();
+        self.must_resume = false;
+        Ok(())
+    }
+
     fn next_segment(&mut self) -> io::Result<()> {
         if self.starts.is_empty() {
             make_last(&self.dir)?;
+        }
+        if self.must_resume {
+            return self.resume();
         }
         let drops = self.to_drop();
         self.waits_for_reader = drops > 0 && self.wants_before(self.end_of(drops - 1));
@@ -454,6 +490,8 @@ mod tests {
             keep,
             file: None,
             offset: 0,
+            first_offset: 0,
+            must_resume: false,
             starts: VecDeque::new(),
             held: Vec::new(),
             trouble: None,
@@ -513,5 +551,28 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let s = segments(dir.path(), 0);
         assert!(!s.dir.exists());
+    }
+
+    #[test]
+    fn relaunches_leave_the_same_segments_as_one_run() {
+        let files = |dir: &Path| -> std::collections::BTreeMap<_, _> {
+            let entries = fs::read_dir(dir.join("logs")).unwrap().flatten();
+            entries
+                .map(|entry| (entry.file_name(), fs::read(entry.path()).unwrap()))
+                .collect()
+        };
+        let (once, often) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut single = segments(once.path(), 256 << 10);
+        for n in 0..30u8 {
+            // Every eighth launch ends exactly at a segment boundary.
+            let bytes = vec![n; 24 << 10];
+            single.write(&bytes);
+            let mut relaunched = segments(often.path(), 256 << 10);
+            relaunched.must_resume = true;
+            relaunched.write(&bytes);
+            assert_eq!(relaunched.starts, single.starts);
+        }
+        assert!(single.starts[0] > 0);
+        assert!(files(once.path()) == files(often.path()));
     }
 }

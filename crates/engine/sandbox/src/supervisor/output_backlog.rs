@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use prism_runtime::{Observed, Volume};
 use prism_sys::beneath::remove_tree;
 use prism_sys::start_error::StartErrorKind;
+use prism_types::RunId;
 use rustix::event::epoll::EventFlags;
 
 use super::output::Segments;
@@ -46,6 +47,11 @@ impl Unsaved {
         self.due = Some(self.due.map_or(due, |sooner| sooner.min(due)));
     }
 
+    /// Whether a finished run still has output to write.
+    pub fn contains(&self, id: &RunId) -> bool {
+        self.over.iter().any(|(run, _)| run.id == *id)
+    }
+
     /// Those that are over, as whoever asks is to see them: their end is no news yet.
     pub fn observed(&self) -> impl Iterator<Item = Observed> + '_ {
         self.over.iter().map(|(run, _)| Observed {
@@ -59,6 +65,8 @@ impl Unsaved {
 pub(super) fn make_room(run: &Run) {
     let Some(dir) = &run.scratch else { return };
     let own: &[&str] = match run.kind {
+        // An instance needs its files for the next launch.
+        _ if run.is_instance() => &[],
         Kind::Task => &["upper"],
         // What it has put in the place of a volume is yet to be copied.
         Kind::Plain if dir.join(Volume::LINKS).exists() => &["tmp"],

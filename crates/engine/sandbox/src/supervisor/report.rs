@@ -152,7 +152,9 @@ impl Supervisor {
                     Some(ooms) => ooms == run.ooms_before,
                     None => driver.outcome(g).within_limit,
                 }),
-                pids_refused: group.map_or(0, |g| driver.refused(g)) - run.refused_before,
+                pids_refused: group
+                    .map_or(0, |g| driver.refused(g))
+                    .saturating_sub(run.refused_before),
             };
         }
         run.slot

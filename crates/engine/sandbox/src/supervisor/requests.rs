@@ -218,6 +218,10 @@ impl Supervisor {
                         let sandbox = self.runs[parent].as_ref();
                         Ok(Answer::Process(sandbox.map_or(0, |s| s.pid)))
                     }
+                    // Its root is the host's, which file requests must not reach.
+                    Kind::Plain if run.is_instance() => Err(RuntimeError::Unsupported(format!(
+                        "run {id} is unsandboxed and has no root of its own"
+                    ))),
                     _ => Ok(Answer::Process(run.pid)),
                 }
             }

@@ -136,6 +136,11 @@ pub struct Run {
 }
 
 impl Run {
+    /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Plain`.
+    pub fn is_instance(&self) -> bool {
+        self.kind == Kind::Sandbox || self.id.is_instance()
+    }
+
     /// As the contract tells of it.
     pub fn observed(&self) -> Observed {
         Observed {

@@ -10,7 +10,7 @@ use prism_types::{MessageMarker, RunId, RunNote, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::missing_program;
-use super::run::{Kind, Phase};
+use super::run::Phase;
 use super::state::{Supervisor, now};
 use crate::hints;
 
@@ -130,11 +130,11 @@ impl Supervisor {
         self.shortage.again.is_none()
     }
 
-    /// Whether something runs that will end by itself, as sandboxes do not.
+    /// Whether something runs that will end by itself, as instances do not.
     pub(super) fn will_give_back(&self) -> bool {
         self.by_id.values().any(|index| {
             let run = self.runs[*index].as_ref();
-            run.is_some_and(|run| run.phase == Phase::Running && run.kind != Kind::Sandbox)
+            run.is_some_and(|run| run.phase == Phase::Running && !run.is_instance())
         })
     }
 
@@ -172,7 +172,8 @@ impl Supervisor {
         if let Some(lack) = lack {
             self.explain_shortage(lack, &mut report);
         }
-        self.refuse(launch.id, launch.logs, report);
+        self.refuse(launch.id.clone(), launch.logs, report);
+        self.exec_early(launch.id);
     }
 
     /// A program for a sandbox failed before it had a process.

@@ -9,7 +9,6 @@ use prism_sys::creds;
 use rustix::process::{Resource, getrlimit};
 
 use super::launch::preparing_at_once;
-use super::run::Kind;
 use super::shortage::ALONE;
 use super::state::Supervisor;
 use crate::child::Stdio;
@@ -114,7 +113,7 @@ impl Supervisor {
             own.retain(|pid| *pid != 0 && seen.insert(*pid));
             let has: u64 = own.iter().map(|pid| procfs::threads(*pid)).sum();
             live += has;
-            if run.kind != Kind::Sandbox {
+            if !run.is_instance() {
                 coming += EACH.saturating_sub(has);
             }
         }

@@ -106,19 +106,19 @@ impl Supervisor {
             self.by_pid.insert(told, index);
             self.busy.insert(told);
         }
-        if run.kind == Kind::Sandbox && run.ending.is_none() {
+        if run.is_instance() && run.ending.is_none() {
             self.busy.remove(&run.pid);
         }
-        let many = match run.kind {
-            Kind::Sandbox => PARK_SANDBOXES_ABOVE,
-            _ => PARK_ABOVE,
+        let many = match run.is_instance() {
+            true => PARK_SANDBOXES_ABOVE,
+            false => PARK_ABOVE,
         };
         if live > many
             && let Some(slot) = &mut run.slot
         {
             slot.park();
         }
-        let (id, sandbox) = (run.id.clone(), run.kind == Kind::Sandbox);
+        let (id, is_instance) = (run.id.clone(), run.is_instance());
         let unwanted = run.ending.is_some();
         self.events.push(RunEvent::Started {
             id: id.clone(),
@@ -126,7 +126,7 @@ impl Supervisor {
             pid: run.pid,
         });
         self.journal.note(&Record::Run(run.observed()));
-        if sandbox {
+        if is_instance {
             self.exec_early(id);
         }
         if unwanted {
@@ -153,7 +153,11 @@ impl Supervisor {
         let copies = (master.try_clone(), master.try_clone());
         if let ((Ok(reader), Ok(writer)), true) = (copies, nonblocking) {
             let mut stream = Stream::new(reader, &run.logs, "stdout", run.log_bytes);
-            stream.expect_reader(run.since + super::inside::READER_COMES);
+            if run.is_instance() {
+                stream.append_to_existing();
+            } else {
+                stream.expect_reader(run.since + super::inside::READER_COMES);
+            }
             let token = Token::Stream(index, 0);
             watch(self.epoll.as_fd(), stream.fd(), token, EventFlags::IN);
             run.streams[0] = Some(stream);

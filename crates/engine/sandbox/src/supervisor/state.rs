@@ -371,7 +371,10 @@ impl Supervisor {
 
     /// Whether an id was launched and is not forgotten.
     pub(super) fn knows(&self, id: &RunId) -> bool {
-        self.by_id.contains_key(id) || self.queue.contains(id) || self.ended.contains_key(id)
+        self.by_id.contains_key(id)
+            || self.queue.contains(id)
+            || self.ended.contains_key(id)
+            || self.unsaved.contains(id)
     }
 
     /// Finds room for a run.

@@ -7,6 +7,7 @@ mod neighbours;
 mod reuse;
 mod runs;
 mod scarce;
+mod workloads;
 use crate::support;
 
 /// Runs as a helper process if a test started this program as one.
@@ -15,16 +16,18 @@ pub fn maybe_run_helper() {
     match args.next().as_deref() {
         Some("daemon") => lives::daemon(&args.next().unwrap()),
         Some("probe") => scarce::probe(&args.next().unwrap()),
+        Some(prism_runtime::RELAY) => workloads::mock_relay(&args.next().unwrap()),
         _ => {}
     }
 }
 
-const BY_SUBJECT: [&[support::Case]; 5] = [
+const BY_SUBJECT: [&[support::Case]; 6] = [
     reuse::CASES,
     bounds::CASES,
     everyday::CASES,
     neighbours::CASES,
     scarce::CASES,
+    workloads::CASES,
 ];
 
 pub fn cases() -> Vec<support::Case> {

@@ -176,7 +176,8 @@ pub struct JobBundle {
     pub blobs: Vec<(String, Blob)>,
 }
 
-/// A task assigned to a worker.
+/// A task assigned to a worker. Every protocol version encodes it by position, so a new field needs
+/// a new version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTask {
     /// Index in the job.

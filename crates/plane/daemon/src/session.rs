@@ -121,8 +121,7 @@ async fn there(
         Ok(greeted) => greeted,
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
-    let (far, mut end) = prism_protocol::pair();
-    end.resumes = greeted.resumes();
+    let (far, end) = prism_protocol::pair();
     let carried = tokio::spawn(carry_greeted(greeted, far, service));
     let mut seats = seats.clone();
     let over = async {

@@ -267,8 +267,7 @@ async fn serve(
         Ok(greeted) => greeted,
         Err(why) => return Some(why),
     };
-    let (far, mut end) = prism_protocol::pair();
-    end.resumes = greeted.resumes();
+    let (far, end) = prism_protocol::pair();
     let carried = tokio::spawn(carry_greeted(greeted, far, service));
     worker.run(end, stop.clone()).await;
     if carried.is_finished() {

@@ -105,7 +105,7 @@ async fn until(what: &str, mut is: impl FnMut() -> bool) {
 async fn nobody() -> Arc<dyn NodeRpc> {
     let (here, mut there) = tokio::io::duplex(64);
     let (_end, far) = pair();
-    there.write_all(b"PRSM\x01\0\x01\0").await.unwrap();
+    there.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
     let (link, _carried) = carry_control(here, far).await.unwrap();
     Arc::new(link.node)
 }

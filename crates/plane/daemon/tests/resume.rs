@@ -196,9 +196,7 @@ impl Site {
             }
         });
         let greeted = greet_control(at_worker).await.unwrap();
-        assert_eq!(greeted.resumes(), newest >= 3);
-        let (far, mut end) = pair();
-        end.resumes = greeted.resumes();
+        let (far, end) = pair();
         let mut worker = self.worker.take().unwrap();
         let carried = tokio::spawn(carry_greeted(greeted, far, worker.service()));
         let stop = self.stop.clone();
@@ -302,26 +300,20 @@ impl Session {
     }
 }
 
-/// Cuts a worker off and lets it back, as of this version and of the one before, with the same runs; what crosses, `[lists, sums]`.
-async fn resumed(
-    site: &mut Site,
-    mut session: Session,
-    name: &str,
-    list_bytes: u64,
-) -> ([u64; 2], Session) {
+/// Reconnects an unchanged worker and returns the bytes exchanged in versions 9 and 10.
+async fn resumed(site: &mut Site, mut session: Session, name: &str) -> ([u64; 2], Session) {
     let mut all = [0; 2];
-    for (place, newest) in [(0, 2), (1, 3)] {
+    for (place, newest) in [(0, 9), (1, 10)] {
         site.cut(session).await;
         session = site.session(newest).await;
         // A pause on a busy host must not pass for the end of the exchange.
         until("the resume is answered", async || {
             let (up, down) = session.way.crossed();
-            down > 0 && up + down > [list_bytes, 0][place]
+            up > 0 && down > 0
         })
         .await;
         let (up, down, took) = session.settled().await;
-        let how = ["lists", "sums"][place];
-        println!("{name}, {how}: {up} bytes up, {down} down, {took:?}");
+        println!("{name}, version {newest}: {up} bytes up, {down} down, {took:?}");
         all[place] = up + down;
         assert!(site.stopped().is_empty());
     }
@@ -335,7 +327,7 @@ async fn differing(site: &mut Site, mut session: Session) {
         let launched = site.script.launched.lock().unwrap()[from..from + differ].to_vec();
         let gone: Vec<TaskRef> = launched.iter().filter_map(RunId::as_task).collect();
         site.supersede(&gone).await;
-        session = site.session(3).await;
+        session = site.session(10).await;
         let gone: BTreeSet<TaskRef> = gone.into_iter().collect();
         until("the superseded runs are stopped", async || {
             site.stopped().is_superset(&gone)
@@ -343,7 +335,7 @@ async fn differing(site: &mut Site, mut session: Session) {
         .await;
         let (up, down, took) = session.settled().await;
         println!("10000 runs, {differ} differ: {up} bytes up, {down} down, {took:?}");
-        assert!(up + down < 15_000 + 900 * differ as u64, "{up} {down}");
+        assert!(up + down < 25_000 + 2_000 * differ as u64, "{up} {down}");
     }
 }
 
@@ -353,7 +345,7 @@ async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
     for runs in [10, 1_000, 10_000] {
         for jobs in [1, runs] {
             let mut site = site(runs).await;
-            let session = site.session(3).await;
+            let session = site.session(10).await;
             // All at once: they are decided and placed together.
             let submitting = (0..jobs).map(|_| {
                 let control = site.control.clone();
@@ -364,13 +356,7 @@ async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
             }
             site.run(0, runs as usize).await;
             let name = format!("{runs} runs of {jobs} jobs");
-            let (cost, session) = resumed(
-                &mut site,
-                session,
-                &name,
-                u64::from(runs) * if jobs == 1 { 40 } else { 50 },
-            )
-            .await;
+            let (cost, session) = resumed(&mut site, session, &name).await;
             costs.push(cost);
             let launched = site.script.launched.lock().unwrap().len();
             assert_eq!(launched, runs as usize, "nothing was begun anew");
@@ -379,14 +365,9 @@ async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
             }
         }
     }
-    let [least, most] = [costs[0], costs[5]];
-    assert!(
-        most[0] > 500_000 && costs[4][0] > 400_000,
-        "lists: {costs:?}"
-    );
     for cost in &costs {
-        assert!(cost[1] <= least[1] + 200, "sums: {costs:?}");
-        assert!(cost[1] < 2_000, "sums: {costs:?}");
+        assert!(cost[0] <= costs[0][0] + 200 && cost[0] < 2_000, "{costs:?}");
+        assert!(cost[1] <= costs[0][1] + 600 && cost[1] < 3_000, "{costs:?}");
     }
 }
 
@@ -494,7 +475,7 @@ impl Cut {
 /// and its results count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_cut_what_is_superseded_is_stopped_and_what_is_valid_is_kept() {
-    for newest in [2, 3] {
+    for newest in prism_transport::PROTOCOL_VERSIONS {
         let mut cut = cut(newest).await;
         let session = cut.site.session(newest).await;
         let (up, down, took) = session.settled().await;

@@ -4,11 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prism_protocol::NodeRpc;
-use prism_types::{Reason, Rejection};
-use serde::Serialize;
 use tokio::task::AbortHandle;
 
 use crate::WireError;
+use crate::call_codec::{decode, encode_answer as encode};
 use crate::frame::Kind;
 use crate::request::Request;
 use crate::write::{Lanes, Outgoing};
@@ -24,6 +23,7 @@ const CHUNK_MAX: u64 = 4 << 20;
 pub(crate) struct Answers {
     service: Arc<dyn NodeRpc>,
     lanes: Lanes,
+    version: u16,
     running: Arc<Running>,
 }
 
@@ -37,10 +37,11 @@ impl Running {
 }
 
 impl Answers {
-    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: Lanes) -> Self {
+    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: Lanes, version: u16) -> Self {
         Self {
             service,
             lanes,
+            version,
             running: Arc::default(),
         }
     }
@@ -50,8 +51,9 @@ impl Answers {
     /// # Errors
     /// When it cannot be read, its number is taken, or there are too many.
     pub(crate) fn call(&self, number: u64, body: &[u8]) -> Result<(), WireError> {
+        let version = self.version;
         let request: Request =
-            postcard::from_bytes(body).map_err(|_| WireError::Protocol("malformed call"))?;
+            decode(version, body).map_err(|_| WireError::Protocol("malformed call"))?;
         let mut all = self.running.all();
         if all.contains_key(&number) {
             return Err(WireError::Protocol("duplicate call number"));
@@ -62,7 +64,7 @@ impl Answers {
         }
         let service = Arc::clone(&self.service);
         let task = tokio::spawn(async move {
-            let body = carry_out(&*service, request).await;
+            let body = carry_out(&*service, request, version).await;
             running.all().remove(&number);
             send(lanes, number, body).await;
         });
@@ -96,62 +98,77 @@ async fn send(lanes: Lanes, number: u64, body: Vec<u8>) {
     let _over = lanes.calls.send(answer).await;
 }
 
-fn encode<T: Serialize>(answer: &Result<T, Rejection>) -> Vec<u8> {
-    postcard::to_stdvec(answer).unwrap_or_else(|e| {
-        let why = format!("cannot encode the response: {e}");
-        let failed: Result<(), Rejection> = Err(Rejection::new(Reason::Internal, why));
-        postcard::to_stdvec(&failed).unwrap_or_default()
-    })
-}
-
 /// A length that was asked for, as far as one answer goes.
 fn bounded(max: u64) -> usize {
     usize::try_from(max.min(CHUNK_MAX)).unwrap_or(usize::MAX)
 }
 
-async fn carry_out(node: &dyn NodeRpc, request: Request) -> Vec<u8> {
+async fn carry_out(node: &dyn NodeRpc, request: Request, version: u16) -> Vec<u8> {
+    use Request::*;
     match request {
-        Request::Exec(sandbox, exec) => encode(&node.exec(sandbox, exec).await),
-        Request::ExecInfo(sandbox, exec, wait) => {
-            encode(&node.exec_info(sandbox, exec, wait).await)
-        }
-        Request::Execs(sandbox) => encode(&node.execs(sandbox).await),
-        Request::ExecInput(sandbox, exec, data, eof) => {
-            encode(&node.exec_input(sandbox, exec, data, eof).await)
-        }
-        Request::ExecSignal(sandbox, exec, signal) => {
-            encode(&node.exec_signal(sandbox, exec, signal).await)
-        }
-        Request::ExecResize(sandbox, exec, rows, columns) => {
-            encode(&node.exec_resize(sandbox, exec, rows, columns).await)
-        }
-        Request::Output {
+        Exec { sandbox, exec } => encode(version, node.exec(sandbox, exec).await),
+        ExecInfo {
+            sandbox,
+            exec,
+            wait,
+        } => encode(version, node.exec_info(sandbox, exec, wait).await),
+        Execs { sandbox } => encode(version, node.execs(sandbox).await),
+        ExecInput {
+            sandbox,
+            exec,
+            data,
+            eof,
+        } => encode(version, node.exec_input(sandbox, exec, data, eof).await),
+        ExecSignal {
+            sandbox,
+            exec,
+            signal,
+        } => encode(version, node.exec_signal(sandbox, exec, signal).await),
+        ExecResize {
+            sandbox,
+            exec,
+            rows,
+            columns,
+        } => encode(
+            version,
+            node.exec_resize(sandbox, exec, rows, columns).await,
+        ),
+        Output {
             of,
             stream,
             offset,
             max,
             wait,
-        } => encode(&node.output(of, stream, offset, bounded(max), wait).await),
-        Request::FileRead {
+        } => encode(
+            version,
+            node.output(of, stream, offset, bounded(max), wait).await,
+        ),
+        FileRead {
             sandbox,
             path,
             offset,
             max,
-        } => encode(&node.file_read(sandbox, path, offset, bounded(max)).await),
-        Request::FileWrite(sandbox, path, data, mode) => {
-            encode(&node.file_write(sandbox, path, data, mode).await)
-        }
-        Request::FileList(sandbox, path) => encode(&node.file_list(sandbox, path).await),
-        Request::FileStat(sandbox, path) => encode(&node.file_stat(sandbox, path).await),
-        Request::FileMkdir(sandbox, path) => encode(&node.file_mkdir(sandbox, path).await),
-        Request::FileRemove(sandbox, path) => encode(&node.file_remove(sandbox, path).await),
-        Request::Snapshot(sandbox) => encode(&node.snapshot(sandbox).await),
-        Request::Snapshots(sandbox) => encode(&node.snapshots(sandbox).await),
-        Request::ImageLoad(path, name) => encode(&node.image_load(path, name).await),
-        Request::Channel(sandbox, call) => encode(&node.channel(sandbox, call).await),
-        Request::SnapshotCall(call) => encode(&node.snapshot_call(call).await),
-        Request::IsStopped(sandbox) => encode(&node.is_stopped(sandbox).await),
-        Request::Data(call) => encode(&node.data(call).await),
-        Request::Images => encode(&node.images().await),
+        } => encode(
+            version,
+            node.file_read(sandbox, path, offset, bounded(max)).await,
+        ),
+        FileWrite {
+            sandbox,
+            path,
+            data,
+            mode,
+        } => encode(version, node.file_write(sandbox, path, data, mode).await),
+        FileList { sandbox, path } => encode(version, node.file_list(sandbox, path).await),
+        FileStat { sandbox, path } => encode(version, node.file_stat(sandbox, path).await),
+        FileMkdir { sandbox, path } => encode(version, node.file_mkdir(sandbox, path).await),
+        FileRemove { sandbox, path } => encode(version, node.file_remove(sandbox, path).await),
+        Snapshot { sandbox } => encode(version, node.snapshot(sandbox).await),
+        Snapshots { sandbox } => encode(version, node.snapshots(sandbox).await),
+        ImageLoad { path, name } => encode(version, node.image_load(path, name).await),
+        Channel { sandbox, call } => encode(version, node.channel(sandbox, call).await),
+        SnapshotCall { call } => encode(version, node.snapshot_call(call).await),
+        IsStopped { sandbox } => encode(version, node.is_stopped(sandbox).await),
+        Data { call } => encode(version, node.data(call).await),
+        Images => encode(version, node.images().await),
     }
 }

@@ -11,10 +11,12 @@ use prism_protocol::{
 use prism_types::{Reason, Rejection, SandboxId};
 use serde::de::DeserializeOwned;
 
+use crate::call_codec::{decode_answer, encode};
 use crate::calls::{Calls, gone};
 use crate::frame::Kind;
 use crate::read::{Heard, RoundTrip};
 use crate::request::Request;
+use crate::versions::{NAMED, STAGING};
 use crate::write::{Lanes, Outgoing};
 
 /// A node that has said nothing for so long is not waited for. One that is there says something every 5 s at the least.
@@ -70,7 +72,7 @@ impl RemoteNode {
         if self.version < request.since() {
             return Err(too_old());
         }
-        let body = postcard::to_stdvec(&request).map_err(|e| {
+        let body = encode(self.version, &request).map_err(|e| {
             Rejection::new(Reason::Internal, format!("cannot encode the request: {e}"))
         })?;
         if self.heard.silence() >= QUIET {
@@ -90,12 +92,21 @@ impl RemoteNode {
             answer = answer => answer?,
             () = self.heard.silent_for(QUIET) => return Err(self.not_awaited()),
         };
-        postcard::from_bytes::<Result<T, Rejection>>(&answer).unwrap_or_else(|e| {
-            Err(Rejection::unknown(
-                Reason::Internal,
-                format!("cannot decode the node's response: {e}"),
-            ))
-        })
+        decode_answer(self.version, &answer)
+    }
+
+    async fn ask_exec(&self, request: Request) -> Result<ExecInfo, NodeError> {
+        let mut exec: ExecInfo = self.ask(request).await?;
+        self.infer_legacy_notes(&mut exec);
+        Ok(exec)
+    }
+
+    fn infer_legacy_notes(&self, exec: &mut ExecInfo) {
+        if self.version < NAMED
+            && let Some(report) = &mut exec.report
+        {
+            report.infer_legacy_notes();
+        }
     }
 }
 
@@ -105,19 +116,15 @@ fn wide(length: usize) -> u64 {
 }
 
 impl NodeRpc for RemoteNode {
-    fn keeps_leases(&self) -> bool {
-        self.version >= crate::versions::LEASES
-    }
-
     fn stages(&self) -> bool {
-        self.version >= crate::versions::STAGING
+        self.version >= STAGING
     }
 
     fn data(
         &self,
         call: prism_protocol::DataCall,
     ) -> BoxFuture<'_, Result<prism_protocol::DataAnswer, NodeError>> {
-        Box::pin(self.ask(Request::Data(call)))
+        Box::pin(self.ask(Request::Data { call }))
     }
 
     fn round_trip(&self) -> Option<Duration> {
@@ -129,7 +136,7 @@ impl NodeRpc for RemoteNode {
         sandbox: SandboxId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.ask(Request::Exec(sandbox, exec)))
+        Box::pin(self.ask_exec(Request::Exec { sandbox, exec }))
     }
 
     fn exec_info(
@@ -138,11 +145,21 @@ impl NodeRpc for RemoteNode {
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.ask(Request::ExecInfo(sandbox, exec, wait)))
+        Box::pin(self.ask_exec(Request::ExecInfo {
+            sandbox,
+            exec,
+            wait,
+        }))
     }
 
     fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
-        Box::pin(self.ask(Request::Execs(sandbox)))
+        Box::pin(async move {
+            let mut execs: Vec<ExecInfo> = self.ask(Request::Execs { sandbox }).await?;
+            for exec in &mut execs {
+                self.infer_legacy_notes(exec);
+            }
+            Ok(execs)
+        })
     }
 
     fn exec_input(
@@ -152,7 +169,12 @@ impl NodeRpc for RemoteNode {
         data: Blob,
         eof: bool,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecInput(sandbox, exec, data, eof)))
+        Box::pin(self.ask(Request::ExecInput {
+            sandbox,
+            exec,
+            data,
+            eof,
+        }))
     }
 
     fn exec_signal(
@@ -161,7 +183,11 @@ impl NodeRpc for RemoteNode {
         exec: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecSignal(sandbox, exec, signal)))
+        Box::pin(self.ask(Request::ExecSignal {
+            sandbox,
+            exec,
+            signal,
+        }))
     }
 
     fn exec_resize(
@@ -171,7 +197,12 @@ impl NodeRpc for RemoteNode {
         rows: u16,
         columns: u16,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecResize(sandbox, exec, rows, columns)))
+        Box::pin(self.ask(Request::ExecResize {
+            sandbox,
+            exec,
+            rows,
+            columns,
+        }))
     }
 
     fn output(
@@ -213,7 +244,12 @@ impl NodeRpc for RemoteNode {
         data: Blob,
         mode: u32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileWrite(sandbox, path, data, mode)))
+        Box::pin(self.ask(Request::FileWrite {
+            sandbox,
+            path,
+            data,
+            mode,
+        }))
     }
 
     fn file_list(
@@ -221,7 +257,7 @@ impl NodeRpc for RemoteNode {
         sandbox: SandboxId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
-        Box::pin(self.ask(Request::FileList(sandbox, path)))
+        Box::pin(self.ask(Request::FileList { sandbox, path }))
     }
 
     fn file_stat(
@@ -229,11 +265,11 @@ impl NodeRpc for RemoteNode {
         sandbox: SandboxId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        Box::pin(self.ask(Request::FileStat(sandbox, path)))
+        Box::pin(self.ask(Request::FileStat { sandbox, path }))
     }
 
     fn file_mkdir(&self, sandbox: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileMkdir(sandbox, path)))
+        Box::pin(self.ask(Request::FileMkdir { sandbox, path }))
     }
 
     fn file_remove(
@@ -241,18 +277,18 @@ impl NodeRpc for RemoteNode {
         sandbox: SandboxId,
         path: String,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileRemove(sandbox, path)))
+        Box::pin(self.ask(Request::FileRemove { sandbox, path }))
     }
 
     fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
-        Box::pin(self.ask(Request::Snapshot(sandbox)))
+        Box::pin(self.ask(Request::Snapshot { sandbox }))
     }
 
     fn snapshots(
         &self,
         sandbox: Option<SandboxId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        Box::pin(self.ask(Request::Snapshots(sandbox)))
+        Box::pin(self.ask(Request::Snapshots { sandbox }))
     }
 
     fn image_load(
@@ -260,7 +296,7 @@ impl NodeRpc for RemoteNode {
         path: String,
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
-        Box::pin(self.ask(Request::ImageLoad(path, name)))
+        Box::pin(self.ask(Request::ImageLoad { path, name }))
     }
 
     fn channel(
@@ -268,15 +304,15 @@ impl NodeRpc for RemoteNode {
         sandbox: SandboxId,
         call: ChannelCall,
     ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        Box::pin(self.ask(Request::Channel(sandbox, call)))
+        Box::pin(self.ask(Request::Channel { sandbox, call }))
     }
 
     fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
-        Box::pin(self.ask(Request::SnapshotCall(call)))
+        Box::pin(self.ask(Request::SnapshotCall { call }))
     }
 
     fn is_stopped(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        Box::pin(self.ask(Request::IsStopped(sandbox)))
+        Box::pin(self.ask(Request::IsStopped { sandbox }))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {

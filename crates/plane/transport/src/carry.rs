@@ -13,10 +13,11 @@ use crate::WireError;
 use crate::answer::Answers;
 use crate::ask::RemoteNode;
 use crate::calls::Calls;
-use crate::frame::{Kind, Limits};
+use crate::frame::Kind;
 use crate::greet::greet;
+use crate::limits;
+use crate::message::SessionMessage;
 use crate::read::{Heard, Readers, RoundTrip, read};
-use crate::versions::{Message, RESUMES};
 use crate::write::{Lanes, Outgoing, lanes, write};
 
 /// Between two signs of life.
@@ -27,20 +28,6 @@ const TOGETHER: Duration = Duration::from_millis(50);
 
 /// How long the other end may take to greet.
 const GREETING: Duration = Duration::from_secs(10);
-
-/// What a worker may be sent at once: a job's files are the largest.
-const TO_WORKER: Limits = Limits {
-    message: 160 << 20,
-    all: 192 << 20,
-    count: 128,
-};
-
-/// What a control plane may be sent at once: many workers send to it.
-const TO_CONTROL: Limits = Limits {
-    message: 12 << 20,
-    all: 48 << 20,
-    count: 128,
-};
 
 /// A connection as the control plane sees it.
 #[derive(Clone, Debug)]
@@ -56,13 +43,6 @@ pub struct Greeted<S> {
     version: u16,
 }
 
-impl<S> Greeted<S> {
-    /// Whether the other end knows [`prism_protocol::ToControl::Resume`].
-    pub fn resumes(&self) -> bool {
-        self.version >= RESUMES
-    }
-}
-
 /// Greets the control plane at the other end of a stream.
 ///
 /// # Errors
@@ -75,7 +55,7 @@ where
     Ok(Greeted { stream, version })
 }
 
-/// The worker's side: greets, then carries as [`carry_greeted`] does. For who does not ask what the other end knows.
+/// The worker's side: greets, then carries as [`carry_greeted`] does.
 pub async fn carry_worker<S>(stream: S, end: ControlEnd, service: Arc<dyn NodeRpc>) -> WireError
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
@@ -104,7 +84,7 @@ where
     let readers = Readers {
         session: end.to_worker,
         calls: None,
-        answers: Some(Answers::new(service, lanes.clone())),
+        answers: Some(Answers::new(service, lanes.clone(), version)),
         lanes: lanes.clone(),
         round_trip: RoundTrip::default(),
         began: Instant::now(),
@@ -113,7 +93,7 @@ where
     };
     let finish = Notify::new();
     tokio::select! {
-        why = read(from, readers, TO_WORKER) => why,
+        why = read(from, readers, limits::TO_WORKER) => why,
         written = write(to, waiting, None, &finish) => over(written),
         why = feed(end.from_worker, version, lanes, &finish) => why,
     }
@@ -159,7 +139,7 @@ where
         };
         let finish = Notify::new();
         let why = tokio::select! {
-            why = read(from, readers, TO_CONTROL) => why,
+            why = read(from, readers, limits::to_control(version)) => why,
             written = write(to, waiting, Some(&*calls), &finish) => over(written),
             why = feed(end.from_control, version, lanes.clone(), &finish) => why,
             why = signs(lanes, round_trip, began) => why,
@@ -184,14 +164,14 @@ fn over(written: std::io::Result<()>) -> WireError {
 
 /// Hands the session's messages over, in order; when there will be no more, has them written to the last. Answers only if that is
 /// not possible. What the session's version does not have is left out.
-async fn feed<M: Message>(
+async fn feed<M: SessionMessage>(
     mut from: mpsc::Receiver<M>,
     version: u16,
     lanes: Lanes,
     finish: &Notify,
 ) -> WireError {
     while let Some(message) = from.recv().await {
-        let Some(body) = message.write(version) else {
+        let Some(body) = message.encode(version) else {
             continue;
         };
         let message = Outgoing {

@@ -3,7 +3,7 @@
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::WireError;
-use crate::versions::OURS;
+use crate::versions::{OURS, PROTOCOL_VERSIONS, STAGING};
 
 /// What every connection begins with.
 const MAGIC: [u8; 4] = *b"PRSM";
@@ -42,6 +42,9 @@ fn choose((ours_min, ours_max): (u16, u16), theirs: [u8; 8]) -> Result<u16, Wire
         return Err(WireError::Stranger);
     }
     let newest = ours_max.min(theirs_max);
+    // The handshake announces a range, so it cannot exclude the unreleased versions 4 to 8.
+    let is_unreleased = newest > ours_min && !PROTOCOL_VERSIONS.contains(&newest);
+    let ours_min = if is_unreleased { STAGING } else { ours_min };
     if newest < ours_min.max(theirs_min) {
         return Err(WireError::Version {
             theirs_min,
@@ -60,12 +63,15 @@ mod tests {
     #[test]
     fn the_newest_common_version_is_chosen() {
         for (ours, theirs, chosen) in [
-            ((1, 1), (1, 1), Some(1)),
-            ((2, 3), (1, 2), Some(2)),
-            ((1, 2), (2, 3), Some(2)),
-            ((1, 4), (2, 3), Some(3)),
-            ((1, 1), (2, 3), None),
-            ((3, 4), (1, 2), None),
+            (OURS, (1, 3), Some(3)),
+            (OURS, (1, 9), Some(9)),
+            (OURS, OURS, Some(10)),
+            (OURS, (9, 12), Some(10)),
+            ((1, 9), OURS, Some(9)),
+            (OURS, (1, 2), None),
+            (OURS, (1, 4), None),
+            (OURS, (1, 8), None),
+            (OURS, (11, 12), None),
         ] {
             assert_eq!(
                 choose(ours, greeting(theirs)).ok(),

@@ -6,11 +6,15 @@
 
 mod answer;
 mod ask;
+mod call_codec;
 mod calls;
 mod carry;
 mod error;
 mod frame;
 mod greet;
+mod legacy;
+mod limits;
+mod message;
 mod read;
 mod request;
 mod versions;
@@ -19,3 +23,5 @@ mod write;
 pub use ask::RemoteNode;
 pub use carry::{Greeted, Link, carry_control, carry_greeted, carry_worker, greet_control};
 pub use error::{WireError, versions};
+pub use message::SessionMessage;
+pub use versions::PROTOCOL_VERSIONS;

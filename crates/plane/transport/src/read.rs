@@ -12,7 +12,7 @@ use crate::WireError;
 use crate::answer::Answers;
 use crate::calls::Calls;
 use crate::frame::{Assembler, HEAD, Head, Kind, Limits};
-use crate::versions::Message;
+use crate::message::SessionMessage;
 use crate::write::Lanes;
 
 /// How long nothing may come, signs of life included.
@@ -122,7 +122,7 @@ impl<M> Readers<M> {
 pub(crate) async fn read<R, M>(from: R, readers: Readers<M>, limits: Limits) -> WireError
 where
     R: AsyncRead + Unpin,
-    M: Message,
+    M: SessionMessage,
 {
     // One timer for all frames: it is set anew when it has run down and not at each of them.
     let silent = readers.heard.silent_for(SILENCE);
@@ -143,7 +143,7 @@ async fn read_all<R, M>(
 ) -> Result<std::convert::Infallible, WireError>
 where
     R: AsyncRead + Unpin,
-    M: Message,
+    M: SessionMessage,
 {
     let mut from = tokio::io::BufReader::new(from);
     let mut parts = Assembler::new(limits);
@@ -185,7 +185,7 @@ async fn next<R: AsyncRead + Unpin>(from: &mut R) -> Result<(Head, Vec<u8>), Wir
     Ok((head, body))
 }
 
-async fn deliver<M: Message>(
+async fn deliver<M: SessionMessage>(
     readers: &Readers<M>,
     head: Head,
     whole: Vec<u8>,
@@ -203,8 +203,8 @@ async fn deliver<M: Message>(
             None => Err(WireError::Protocol("unexpected response")),
         },
         _ => {
-            let message =
-                M::read(readers.version, &whole).ok_or(WireError::Protocol("malformed message"))?;
+            let message = M::decode(readers.version, &whole)
+                .ok_or(WireError::Protocol("malformed message"))?;
             readers
                 .session
                 .send(message)

@@ -9,15 +9,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::versions;
 
-/// A call. Its order of variants and fields is the protocol's: new ones go to the end.
+/// A node call. Versions below 10 encode it by position: append new variants, and mark new fields
+/// with [`prism_types::named::only`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Exec(SandboxId, ExecRequest),
-    ExecInfo(SandboxId, String, Option<Duration>),
-    Execs(SandboxId),
-    ExecInput(SandboxId, String, Blob, bool),
-    ExecSignal(SandboxId, String, i32),
-    ExecResize(SandboxId, String, u16, u16),
+    Exec {
+        sandbox: SandboxId,
+        exec: ExecRequest,
+    },
+    ExecInfo {
+        sandbox: SandboxId,
+        exec: String,
+        wait: Option<Duration>,
+    },
+    Execs {
+        sandbox: SandboxId,
+    },
+    ExecInput {
+        sandbox: SandboxId,
+        exec: String,
+        data: Blob,
+        eof: bool,
+    },
+    ExecSignal {
+        sandbox: SandboxId,
+        exec: String,
+        signal: i32,
+    },
+    ExecResize {
+        sandbox: SandboxId,
+        exec: String,
+        rows: u16,
+        columns: u16,
+    },
     Output {
         of: LogOf,
         stream: Stream,
@@ -31,29 +55,63 @@ pub(crate) enum Request {
         offset: u64,
         max: u64,
     },
-    FileWrite(SandboxId, String, Blob, u32),
-    FileList(SandboxId, String),
-    FileStat(SandboxId, String),
-    FileMkdir(SandboxId, String),
-    FileRemove(SandboxId, String),
-    Snapshot(SandboxId),
-    Snapshots(Option<SandboxId>),
-    ImageLoad(String, Option<String>),
+    FileWrite {
+        sandbox: SandboxId,
+        path: String,
+        data: Blob,
+        mode: u32,
+    },
+    FileList {
+        sandbox: SandboxId,
+        path: String,
+    },
+    FileStat {
+        sandbox: SandboxId,
+        path: String,
+    },
+    FileMkdir {
+        sandbox: SandboxId,
+        path: String,
+    },
+    FileRemove {
+        sandbox: SandboxId,
+        path: String,
+    },
+    Snapshot {
+        sandbox: SandboxId,
+    },
+    Snapshots {
+        sandbox: Option<SandboxId>,
+    },
+    ImageLoad {
+        path: String,
+        name: Option<String>,
+    },
     Images,
-    Channel(SandboxId, ChannelCall),
-    SnapshotCall(SnapshotCall),
-    IsStopped(SandboxId),
-    Data(prism_protocol::DataCall),
+    Channel {
+        sandbox: SandboxId,
+        call: ChannelCall,
+    },
+    SnapshotCall {
+        call: SnapshotCall,
+    },
+    IsStopped {
+        sandbox: SandboxId,
+    },
+    Data {
+        call: prism_protocol::DataCall,
+    },
 }
 
 impl Request {
     /// The first version of the session that has it.
     pub(crate) fn since(&self) -> u16 {
         match self {
-            Self::Data(_) => versions::STAGING,
-            Self::SnapshotCall(SnapshotCall::Unused(_)) => versions::RETENTION,
-            Self::Channel(..) | Self::SnapshotCall(_) | Self::IsStopped(_) => versions::CHANNELS,
-            _ => versions::OURS.0,
+            Self::Data { .. }
+            | Self::Channel { .. }
+            | Self::SnapshotCall { .. }
+            | Self::IsStopped { .. } => versions::STAGING,
+            _ => versions::OLDEST,
         }
     }
 }

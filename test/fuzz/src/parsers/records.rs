@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prism_protocol::{AssignedTask, JobBundle, ToControl, ToWorker};
 use prism_spec::{WireKind, parse_sandbox_wire, parse_wire};
 use prism_state::{Command, Role, State, Submission, decide, decode_event, decode_results};
+use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
 use prism_types::{JobId, SandboxId, TaskRef, TimeMs, TokenId};
 
 use super::{Feed, Parser, said};
@@ -52,9 +53,13 @@ fn messages() -> Vec<Vec<u8>> {
         ToControl::Started(vec![(task(), TimeMs(5))]),
         ToControl::Returned(vec![task(), task()]),
     ];
-    let written = to_worker.iter().flatten().map(postcard::to_stdvec);
-    let written = written.chain(to_control.iter().map(postcard::to_stdvec));
-    written.flatten().collect()
+    let mut seeds = Vec::new();
+    for version in PROTOCOL_VERSIONS {
+        let orders = to_worker.iter().flatten();
+        seeds.extend(orders.filter_map(|m| m.clone().encode(version)));
+        seeds.extend(to_control.iter().filter_map(|m| m.clone().encode(version)));
+    }
+    seeds
 }
 
 /// Keys and values as the store gives them back, one after the other with their lengths.
@@ -101,9 +106,11 @@ pub(super) const LINK: Parser = Parser {
     seeds: messages,
     make: || {
         Box::new(|input| {
-            let one = postcard::from_bytes::<ToWorker>(input);
-            let other = postcard::from_bytes::<ToControl>(input);
-            format!("{} {}", said(one), said(other))
+            let decoded = PROTOCOL_VERSIONS.map(|version| {
+                let order = ToWorker::decode(version, input).is_some();
+                (order, ToControl::decode(version, input).is_some())
+            });
+            format!("{decoded:?}")
         })
     },
     quick: 20_000,

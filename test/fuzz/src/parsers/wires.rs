@@ -10,9 +10,12 @@ use prism_gossip::protocol::{Boot, Engine, Sealer, Setup, Timing, open};
 use prism_gossip::{GossipKey, KeyRing, Tags, Who};
 use prism_pki::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
 use prism_protocol::resume::{Difference, Holdings, Told};
-use prism_protocol::{Hello, Holding, NodeRpc, Readings, Resume, ToControl, ToWorker, pair};
-use prism_transport::{carry_control, carry_worker};
-use prism_types::{Id, JobId, NodeId, SandboxId, TimeMs};
+use prism_protocol::{
+    Hello, Holding, NodeRpc, Readings, Resume, TaskOutcome, ToControl, ToWorker, pair,
+};
+use prism_transport::{SessionMessage, carry_control, carry_worker};
+use prism_types::{Id, JobId, NodeId, RunReport, SandboxId, TimeMs, named};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::runtime::{Builder, Runtime};
 
@@ -21,13 +24,11 @@ use super::{Feed, Parser, said};
 /// More than any input and all answers to it.
 const PIPE: usize = 1 << 20;
 /// What a connection of the newest version begins with.
-const GREETING: &[u8] = b"PRSM\x01\0\x03\0";
-/// The same of version 1.
-const FIRST: &[u8] = b"PRSM\x01\0\x01\0";
+const GREETING: &[u8] = b"PRSM\x03\0\x0a\0";
 /// An input that begins with this goes on the stream as it is; another is parts of which frames are made.
 const RAW: u8 = 0xff;
-/// One that begins with this is parts, in version 1.
-const OLD: u8 = 0xfe;
+/// An input that begins with this has a protocol version in its second byte, followed by parts.
+const VERSIONED: u8 = 0xfe;
 
 fn runtime() -> Runtime {
     let made = Builder::new_current_thread().enable_time().build();
@@ -56,7 +57,7 @@ fn stream(input: &[u8]) -> Vec<u8> {
         return [GREETING, rest].concat();
     }
     let (mut all, mut rest) = match input {
-        [OLD, rest @ ..] => (FIRST.to_vec(), rest),
+        [VERSIONED, version, rest @ ..] => ([&GREETING[..6], &[*version, 0]].concat(), rest),
         all => (GREETING.to_vec(), all),
     };
     while let [kind, last, number, low, high, more @ ..] = rest {
@@ -75,6 +76,25 @@ async fn played(mut there: DuplexStream, bytes: Vec<u8>) {
     let _hung_up = there.shutdown().await;
     let mut answers = Vec::new();
     let _broken = there.read_to_end(&mut answers).await;
+}
+
+/// One part for each message that `version` can express.
+fn message_parts<M: SessionMessage + Clone>(messages: &[M], version: u8) -> Vec<Vec<u8>> {
+    let bodies = messages
+        .iter()
+        .filter_map(|m| m.clone().encode(version.into()));
+    bodies.map(|body| part(1, true, 0, &body)).collect()
+}
+
+/// One input for each message and call in each legacy version.
+fn legacy_seeds<M: SessionMessage + Clone>(messages: &[M], calls: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let mut seeds = Vec::new();
+    for version in [3, 9] {
+        for part in message_parts(messages, version).iter().chain(calls) {
+            seeds.push([&[VERSIONED, version][..], part.as_slice()].concat());
+        }
+    }
+    seeds
 }
 
 fn of_worker() -> Vec<Vec<u8>> {
@@ -105,11 +125,18 @@ fn of_worker() -> Vec<Vec<u8>> {
             jobs: vec![(JobId::new(1, 2), 4)],
         },
     }));
-    let messages = [beat, started, resume, held];
-    let messages: Vec<Vec<u8>> = messages.iter().flat_map(postcard::to_stdvec).collect();
-    let mut all: Vec<Vec<u8>> = messages.iter().map(|m| part(1, true, 0, m)).collect();
+    let finished = ToControl::Finished(vec![TaskOutcome {
+        task: super::records::task(),
+        report: RunReport::not_started(TimeMs(5), "no such program"),
+        result: None,
+        tail: String::new(),
+    }]);
+    let messages = [beat, started, resume, held, finished];
+    let mut all = message_parts(&messages, 10);
     all.push(all.concat());
-    all.push([&[OLD][..], &all[0], &all[1]].concat());
+    all.push(all[..2].concat());
+    all.extend(legacy_seeds(&messages, &[]));
+    let messages = messages.map(|m| m.encode(10).unwrap_or_default());
     // Cut into two, with a sign between them; an answer that nobody waits for; a call to an end that answers none.
     let (front, back) = messages[0].split_at(messages[0].len() / 2);
     let sign = part(5, true, 9, b"");
@@ -153,6 +180,24 @@ fn session() -> Feed {
     })
 }
 
+fn named_calls() -> Vec<Vec<u8>> {
+    let id = SandboxId::new(1, 2);
+    let calls = [
+        json!({"Execs": {"sandbox": id}}),
+        json!({"FileRead": {"sandbox": id, "path": "a/b", "offset": 0, "max": 64}}),
+        json!({"FileWrite": {"sandbox": id, "path": "a", "data": "text", "mode": 0o644}}),
+        json!({"Data": {"call": {"CreateVolume": ["v", "1Gi"]}}}),
+        json!("Images"),
+    ];
+    let bodies = calls
+        .iter()
+        .flat_map(|call| named::append(call, Vec::new()));
+    bodies
+        .zip(2..)
+        .map(|(body, number)| part(2, true, number, &body))
+        .collect()
+}
+
 fn calls() -> Vec<Vec<u8>> {
     // Calls by their place in the protocol, with a sandbox and a few fields behind.
     let id = postcard::to_stdvec(&SandboxId::new(1, 2)).unwrap_or_default();
@@ -170,9 +215,7 @@ fn calls() -> Vec<Vec<u8>> {
         },
         ToWorker::Recall(JobId::new(1, 2)),
     ];
-    let orders = orders.iter().flat_map(postcard::to_stdvec);
-    let orders = orders.map(|order| part(1, true, 0, &order));
-    let mut all = vec![
+    let legacy_calls = [
         call(2, &[]),
         call(7, &path),
         call(8, &write),
@@ -180,12 +223,14 @@ fn calls() -> Vec<Vec<u8>> {
         part(2, true, 16, &[16]),
         part(2, true, 15, b"\x0f\x01/\x00"),
     ];
-    all.extend(orders);
+    let mut all = named_calls();
+    all.extend(message_parts(&orders, 10));
     all.push(all.concat());
+    all.extend(legacy_seeds(&orders, &legacy_calls));
     all.push([all[0].clone(), part(4, true, 2, b"")].concat());
     // The same number twice.
     all.push([all[1].clone(), all[1].clone()].concat());
-    all.push([&[RAW][..], &frame(2, true, 1, &[16])].concat());
+    all.push([&[RAW][..], &frame(2, true, 1, b"\xa6Images")].concat());
     all
 }
 

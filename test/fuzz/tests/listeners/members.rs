@@ -8,6 +8,7 @@ use prism_fuzz::{Dice, mutated};
 use prism_pki::{ClusterId, JoinSecret, Key, Role, connect, connect_pinned, connect_unjudged};
 use prism_protocol::ToControl;
 use prism_protocol::resume::{Difference, Holdings, Told};
+use prism_transport::SessionMessage;
 use prism_types::{Id, NodeId, TokenId};
 use rustls::ClientConfig;
 
@@ -187,7 +188,7 @@ fn frame(kind: u8, number: u64, body: &[u8]) -> Vec<u8> {
 
 /// What a worker may say in a session, with its greeting.
 fn sessions(me: &Membership) -> Vec<Vec<u8>> {
-    let greeting = b"PRSM\x01\0\x03\0";
+    let greeting = b"PRSM\x03\0\x0a\0";
     let hello = prism_protocol::Hello {
         node: me.node,
         name: "fz1".parse().expect("a name"),
@@ -221,8 +222,7 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
             holdings,
         })),
     ];
-    let [hello, resume, held] =
-        said.map(|said| frame(1, 0, &postcard::to_stdvec(&said).expect("plain data")));
+    let [hello, resume, held] = said.map(|said| frame(1, 0, &said.encode(10).expect("plain data")));
     let bodies = [
         hello,
         [resume, held].concat(),
@@ -267,7 +267,7 @@ pub async fn of_the_cluster(site: &Site, round: u64) -> Tally {
     streams.push(b"PRSM\x07\0\x09\0".to_vec());
     // As it would be said in truth: it is taken.
     streams.push(seeds[1].clone());
-    streams.push(b"PRSM\x01\0\x01\0\xff\xff\xff\x7f\x01\x01\0\0\0\0\0\0\0\0\0\0".to_vec());
+    streams.push(b"PRSM\x03\0\x0a\0\xff\xff\xff\x7f\x01\x01\0\0\0\0\0\0\0\0\0\0".to_vec());
     streams.push(seeds[0][..12].to_vec());
     all += play(streams, |bytes| {
         heard(to, config.clone(), PROTOCOLS[3], bytes)

@@ -5,13 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_protocol::*;
+use prism_transport::PROTOCOL_VERSIONS;
 use prism_types::*;
 
-use super::kit::{both, next_frame, raw_worker, sandbox, soon, started};
+use super::kit::{both, both_at, next_frame, raw_worker, sandbox, soon, started};
 
 #[tokio::test]
 async fn every_call_and_every_answer_crosses() {
-    let b = both(256).await;
+    for version in PROTOCOL_VERSIONS {
+        check_every_call(version).await;
+    }
+}
+
+async fn check_every_call(version: u16) {
+    let b = both_at(version, 256).await;
     let (node, s) = (&b.link.node, sandbox());
     let request = ExecRequest {
         id: "x".into(),
@@ -68,6 +75,16 @@ async fn every_call_and_every_answer_crosses() {
         "n"
     );
     assert_eq!(node.images().await.unwrap(), ["host"]);
+}
+
+#[tokio::test]
+async fn an_oversized_answer_fails_only_its_call() {
+    for (version, limit) in [(9, 12 << 20), (10, 24 << 20)] {
+        let b = both_at(version, 1 << 20).await;
+        let echo = |length: usize| b.link.node.image_load("x".repeat(length), None);
+        assert_eq!(echo(limit).await.unwrap_err().reason, Reason::Internal);
+        assert_eq!(echo(limit - 16).await.unwrap().len(), limit - 16);
+    }
 }
 
 #[tokio::test]

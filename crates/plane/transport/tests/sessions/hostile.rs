@@ -34,7 +34,7 @@ async fn sent(bytes: Vec<u8>) -> WireError {
 #[tokio::test]
 async fn whoever_breaks_the_protocol_is_cut_off() {
     let part = vec![0; 32 << 10];
-    let endless: Vec<Vec<u8>> = (0..400).map(|_| frame(1, 0, 0, &part)).collect();
+    let endless: Vec<Vec<u8>> = (0..800).map(|_| frame(1, 0, 0, &part)).collect();
     let many: Vec<Vec<u8>> = (0..200).map(|n| frame(1, 0, n, b"x")).collect();
     for (what, frames) in [
         ("a call to the control plane", vec![frame(2, 1, 1, b"\x10")]),

@@ -213,6 +213,28 @@ pub struct Both {
 
 pub async fn both(pipe: usize) -> Both {
     let (here, there) = duplex(pipe);
+    connect(here, there).await
+}
+
+/// A session in which each end sees a peer whose newest version is `version`.
+pub async fn both_at(version: u16, pipe: usize) -> Both {
+    let (here, mut near) = duplex(pipe);
+    let (mut far, there) = duplex(pipe);
+    tokio::spawn(async move {
+        handshake(&mut near, version).await;
+        handshake(&mut far, version).await;
+        tokio::io::copy_bidirectional(&mut near, &mut far).await
+    });
+    connect(here, there).await
+}
+
+async fn handshake(stream: &mut DuplexStream, version: u16) {
+    let greeting = [&b"PRSM\x01\0"[..], &version.to_le_bytes()].concat();
+    stream.write_all(&greeting).await.unwrap();
+    stream.read_exact(&mut [0; 8]).await.unwrap();
+}
+
+async fn connect(here: DuplexStream, there: DuplexStream) -> Both {
     let (control_far, worker) = pair();
     let (control, worker_far) = pair();
     let echo = Arc::new(Echo::default());
@@ -250,13 +272,16 @@ pub async fn soon<T>(what: impl Future<Output = T>) -> T {
 
 /// A control plane's end whose other end is read frame by frame.
 pub async fn raw_worker(pipe: usize) -> (Link, DuplexStream, JoinHandle<WireError>) {
+    raw_worker_at(10, pipe).await
+}
+
+pub async fn raw_worker_at(
+    version: u16,
+    pipe: usize,
+) -> (Link, DuplexStream, JoinHandle<WireError>) {
     let (here, mut there) = duplex(pipe);
     let (control, worker_far) = pair();
-    let greet = async {
-        there.write_all(&greeted(&[])).await.unwrap();
-        let mut greeting = [0; 8];
-        there.read_exact(&mut greeting).await.unwrap();
-    };
+    let greet = handshake(&mut there, version);
     let (begun, ()) = tokio::join!(carry_control(here, worker_far), greet);
     let (link, carried) = begun.unwrap();
     let carried = tokio::spawn(async move {
@@ -286,7 +311,7 @@ pub fn frame(kind: u8, last: u8, number: u64, body: &[u8]) -> Vec<u8> {
 }
 
 pub fn greeted(frames: &[Vec<u8>]) -> Vec<u8> {
-    let mut out = b"PRSM\x01\0\x01\0".to_vec();
+    let mut out = b"PRSM\x03\0\x0a\0".to_vec();
     frames.iter().for_each(|frame| out.extend(frame));
     out
 }

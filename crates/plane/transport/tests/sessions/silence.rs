@@ -35,7 +35,7 @@ async fn one_that_takes_everything_and_says_nothing_is_left() {
     let (here, mut there) = duplex(4096);
     let (_control, worker_far) = pair();
     let silent = tokio::spawn(async move {
-        there.write_all(b"PRSM\x01\0\x01\0").await.unwrap();
+        there.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
         let mut sink = vec![0; 4096];
         while there.read(&mut sink).await.unwrap() > 0 {}
     });
@@ -48,7 +48,7 @@ async fn one_that_takes_everything_and_says_nothing_is_left() {
 async fn no_call_waits_for_a_node_that_has_fallen_silent() {
     let (here, mut there) = duplex(4096);
     let (control, worker_far) = pair();
-    there.write_all(b"PRSM\x01\0\x01\0").await.unwrap();
+    there.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
     let (link, carried) = carry_control(here, worker_far).await.unwrap();
     let carried = tokio::spawn(carried);
     let node = link.node.named("w3");

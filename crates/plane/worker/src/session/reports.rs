@@ -23,6 +23,8 @@ use crate::{PlainInstead, inputs, launch, outcome, replaced};
 const FINISHED_BATCH: usize = 4096;
 /// Bytes of results and output after which a message takes no more outcomes: all of it becomes one commit.
 const FINISHED_BYTES: usize = 4 << 20;
+/// Metrics in one message. With lines of up to 4 KiB, this stays within the message size limit.
+const PROGRESS_BATCH: usize = 2048;
 /// An outcome that is not acknowledged for so long is told again.
 const REPEAT: Duration = Duration::from_secs(10);
 /// While the buffer holds enough work, news of tasks are told so often: each message is a commit.
@@ -337,7 +339,9 @@ impl Reports {
                             .iter_mut()
                             .for_each(|metric| redactor.text(&mut metric.line));
                     }
-                    self.outbox.push_back(ToControl::Progress(metrics));
+                    for batch in metrics.chunks(PROGRESS_BATCH) {
+                        self.outbox.push_back(ToControl::Progress(batch.to_vec()));
+                    }
                 }
             }
             next = self.found.try_recv().ok();

@@ -1,0 +1,155 @@
+//! The frozen layout of messages to a worker.
+
+use std::sync::Arc;
+
+use prism_protocol::resume::Sum;
+use prism_protocol::{AssignedTask, DataAnswer, JobBundle, StopWhy, ToWorker as Current};
+use prism_spec::{Attachments, JobSpec, SandboxSpec};
+use prism_types::{Id, JobId, Keyed, Name, SandboxId, TaskRef};
+use serde::{Deserialize, Serialize};
+
+use crate::versions::STAGING;
+
+type SandboxSpecs = Vec<(SandboxId, Arc<SandboxSpec>)>;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ToWorker {
+    Desired {
+        tasks: Vec<TaskRef>,
+        sandboxes: Vec<SandboxId>,
+    },
+    /// Followed by the spec in the version's format, then by the file contents.
+    Job(JobId),
+    Assign {
+        job: JobId,
+        lanes: u32,
+        tasks: Vec<AssignedTask>,
+    },
+    Stop {
+        tasks: Vec<TaskRef>,
+        why: StopWhy,
+    },
+    Ack(Vec<TaskRef>),
+    Recall(JobId),
+    JobOver(JobId),
+    /// In version 9, followed by the attachments of each sandbox.
+    SandboxStart(SandboxSpecs),
+    SandboxStop(Vec<SandboxId>),
+    Renewed {
+        sent: u64,
+    },
+    Compare(Vec<Sum>),
+    Unwanted {
+        tasks: Vec<TaskRef>,
+        sandboxes: Vec<SandboxId>,
+    },
+    SandboxHalt(Vec<SandboxId>),
+    SandboxesKept(Vec<SandboxId>),
+    LogOwners(Vec<(Id, Option<Name>)>),
+    Given(u64, Result<DataAnswer, String>),
+}
+
+impl ToWorker {
+    pub(crate) fn encode(message: Current, version: u16) -> Option<Vec<u8>> {
+        let message = match message {
+            Current::Desired { tasks, sandboxes } => Self::Desired { tasks, sandboxes },
+            Current::Job(bundle) => return encode_job(&bundle, version),
+            Current::Assign { job, lanes, tasks } => Self::Assign { job, lanes, tasks },
+            Current::Stop { tasks, why } => Self::Stop { tasks, why },
+            Current::Ack(tasks) => Self::Ack(tasks),
+            Current::Recall(job) => Self::Recall(job),
+            Current::JobOver(job) => Self::JobOver(job),
+            Current::SandboxStart(specs) => Self::SandboxStart(specs),
+            Current::SandboxStop(ids) => Self::SandboxStop(ids),
+            Current::Renewed { sent } => Self::Renewed { sent },
+            Current::Compare(sums) => Self::Compare(sums),
+            Current::Unwanted { tasks, sandboxes } => Self::Unwanted { tasks, sandboxes },
+            // Version 3 cannot keep the files of a stopped sandbox.
+            Current::SandboxHalt(ids) if version < STAGING => Self::SandboxStop(ids),
+            Current::SandboxHalt(ids) => Self::SandboxHalt(ids),
+            Current::SandboxesKept(ids) => Self::SandboxesKept(ids),
+            Current::LogOwners(owners) => Self::LogOwners(owners),
+            Current::Given(number, answer) => Self::Given(number, answer),
+        };
+        message.supported_in(version)?.to_bytes(version)
+    }
+
+    pub(crate) fn decode(version: u16, bytes: &[u8]) -> Option<Current> {
+        let (message, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        Some(match message.supported_in(version)? {
+            Self::Desired { tasks, sandboxes } => Current::Desired { tasks, sandboxes },
+            Self::Job(job) => Current::Job(Box::new(decode_job(job, rest, version)?)),
+            Self::Assign { job, lanes, tasks } => Current::Assign { job, lanes, tasks },
+            Self::Stop { tasks, why } => Current::Stop { tasks, why },
+            Self::Ack(tasks) => Current::Ack(tasks),
+            Self::Recall(job) => Current::Recall(job),
+            Self::JobOver(job) => Current::JobOver(job),
+            Self::SandboxStart(specs) => Current::SandboxStart(attach(specs, rest, version)?),
+            Self::SandboxStop(ids) => Current::SandboxStop(ids),
+            Self::Renewed { sent } => Current::Renewed { sent },
+            Self::Compare(sums) => Current::Compare(sums),
+            Self::Unwanted { tasks, sandboxes } => Current::Unwanted { tasks, sandboxes },
+            Self::SandboxHalt(ids) => Current::SandboxHalt(ids),
+            Self::SandboxesKept(ids) => Current::SandboxesKept(ids),
+            Self::LogOwners(owners) => Current::LogOwners(owners),
+            Self::Given(number, answer) => Current::Given(number, answer),
+        })
+    }
+
+    fn supported_in(self, version: u16) -> Option<Self> {
+        match self {
+            Self::SandboxHalt(_)
+            | Self::SandboxesKept(_)
+            | Self::LogOwners(_)
+            | Self::Given(..)
+                if version < STAGING =>
+            {
+                None
+            }
+            message => Some(message),
+        }
+    }
+
+    fn to_bytes(&self, version: u16) -> Option<Vec<u8>> {
+        let bytes = postcard::to_stdvec(self).ok()?;
+        match self {
+            Self::SandboxStart(specs) if version >= STAGING => {
+                let attachments = specs.iter().map(|(_, spec)| Keyed(spec.attached.0.clone()));
+                postcard::to_extend(&attachments.collect::<Vec<_>>(), bytes).ok()
+            }
+            _ => Some(bytes),
+        }
+    }
+}
+
+/// Moves the attachments that follow [`ToWorker::SandboxStart`] into their specs.
+fn attach(mut specs: SandboxSpecs, rest: &[u8], version: u16) -> Option<SandboxSpecs> {
+    if version >= STAGING {
+        let attachments: Vec<Keyed<Attachments>> = postcard::from_bytes(rest).ok()?;
+        for ((_, spec), attached) in specs.iter_mut().zip(attachments) {
+            Arc::make_mut(spec).attached.0 = attached.0;
+        }
+    }
+    Some(specs)
+}
+
+fn spec_format(version: u16) -> u8 {
+    if version < STAGING { 2 } else { 11 }
+}
+
+/// Returns `None` if the job needs a field that the version lacks.
+fn encode_job(bundle: &JobBundle, version: u16) -> Option<Vec<u8>> {
+    let format = spec_format(version);
+    let spec = bundle.spec.told_in(format)?;
+    let bytes = ToWorker::Job(bundle.job).to_bytes(version)?;
+    let mut bytes = postcard::to_extend(&*spec, bytes).ok()?;
+    JobSpec::cut(format, &mut bytes);
+    postcard::to_extend(&bundle.blobs, bytes).ok()
+}
+
+fn decode_job(job: JobId, rest: &[u8], version: u16) -> Option<JobBundle> {
+    let mut from = postcard::Deserializer::from_bytes(rest);
+    let spec = Arc::new(JobSpec::read(spec_format(version), &mut from).ok()?);
+    let blobs = Vec::deserialize(&mut from).ok()?;
+    Some(JobBundle { job, spec, blobs })
+}

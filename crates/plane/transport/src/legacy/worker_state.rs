@@ -1,0 +1,146 @@
+//! The frozen layout of the state that a worker reports when a session opens.
+
+use prism_protocol::resume::{self, Summary};
+use prism_protocol::{self as current, Holding, NodeFacts};
+use prism_types::{JobId, Labels, Name, NodeId, Resources, RunReport, SandboxId, TaskRef, TimeMs};
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Hello {
+    node: NodeId,
+    name: Name,
+    /// Includes the node's offers.
+    labels: Labels,
+    capacity: Resources,
+    facts: NodeFacts,
+    tasks: Vec<(TaskRef, Holding)>,
+    sandboxes: Vec<(SandboxId, SandboxStatus)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Resume {
+    hello: Hello,
+    summary: Summary,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Difference {
+    buckets: Vec<u16>,
+    holdings: Holdings,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Holdings {
+    tasks: Vec<(TaskRef, Holding)>,
+    sandboxes: Vec<(SandboxId, Option<SandboxStatus>)>,
+    jobs: Vec<(JobId, u32)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum SandboxStatus {
+    Running(TimeMs),
+    Exited(RunReport),
+}
+
+impl Hello {
+    pub(super) fn from_current(mut hello: current::Hello) -> Self {
+        hello.offers_into_labels();
+        let convert = |(id, status)| (id, SandboxStatus::from_current(status));
+        Self {
+            node: hello.node,
+            name: hello.name,
+            labels: hello.labels,
+            capacity: hello.capacity,
+            facts: hello.facts,
+            tasks: hello.tasks,
+            sandboxes: hello.sandboxes.into_iter().map(convert).collect(),
+        }
+    }
+
+    pub(super) fn into_current(self) -> current::Hello {
+        let convert = |(id, status)| (id, SandboxStatus::into_current(status));
+        let mut hello = current::Hello {
+            labels: self.labels,
+            capacity: self.capacity,
+            facts: self.facts,
+            tasks: self.tasks,
+            sandboxes: self.sandboxes.into_iter().map(convert).collect(),
+            ..current::Hello::empty(self.node, self.name)
+        };
+        hello.offers_from_labels();
+        hello
+    }
+}
+
+impl Resume {
+    pub(super) fn from_current(resume: current::Resume) -> Self {
+        Self {
+            hello: Hello::from_current(resume.hello),
+            summary: resume.summary,
+        }
+    }
+
+    pub(super) fn into_current(self) -> current::Resume {
+        current::Resume {
+            hello: self.hello.into_current(),
+            summary: self.summary,
+        }
+    }
+}
+
+impl Difference {
+    pub(super) fn from_current(difference: resume::Difference) -> Self {
+        Self {
+            buckets: difference.buckets,
+            holdings: Holdings::from_current(difference.holdings),
+        }
+    }
+
+    pub(super) fn into_current(self) -> resume::Difference {
+        resume::Difference {
+            buckets: self.buckets,
+            holdings: self.holdings.into_current(),
+        }
+    }
+}
+
+impl Holdings {
+    fn from_current(holdings: resume::Holdings) -> Self {
+        let sandboxes = holdings.sandboxes.into_iter();
+        let sandboxes = sandboxes.map(|(id, status)| (id, status.map(SandboxStatus::from_current)));
+        Self {
+            tasks: holdings.tasks,
+            sandboxes: sandboxes.collect(),
+            jobs: holdings.jobs,
+        }
+    }
+
+    fn into_current(self) -> resume::Holdings {
+        let sandboxes = self.sandboxes.into_iter();
+        let sandboxes = sandboxes.map(|(id, status)| (id, status.map(SandboxStatus::into_current)));
+        resume::Holdings {
+            tasks: self.tasks,
+            sandboxes: sandboxes.collect(),
+            jobs: self.jobs,
+        }
+    }
+}
+
+impl SandboxStatus {
+    pub(super) fn from_current(status: current::SandboxStatus) -> Self {
+        match status {
+            current::SandboxStatus::Running(since) => Self::Running(since),
+            current::SandboxStatus::Exited(report) => Self::Exited(report),
+        }
+    }
+
+    pub(super) fn into_current(self) -> current::SandboxStatus {
+        match self {
+            Self::Running(since) => current::SandboxStatus::Running(since),
+            Self::Exited(mut report) => {
+                report.infer_legacy_notes();
+                current::SandboxStatus::Exited(report)
+            }
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests the encoding of session messages in each protocol version.
+
+mod golden;
+mod legacy;
+mod named_fields;
+mod samples;

@@ -1,0 +1,152 @@
+//! Sample values and their released postcard bytes.
+
+use std::sync::Arc;
+
+use prism_protocol::*;
+use prism_spec::{Backoff, ImageRef, IsolationSpec, JobSpec, SandboxSpec, WireKind};
+use prism_types::{
+    Bytes, ExitStatus, Id, JobId, MilliCpu, Millis, NodeId, Resources, RunReport, SandboxId,
+    StopCause, TaskRef, TimeMs,
+};
+
+pub const JOB: JobId = JobId(Id(7));
+pub const SANDBOX: SandboxId = SandboxId(Id(8));
+pub const TASK: TaskRef = TaskRef {
+    job: JOB,
+    index: 3,
+    attempt: 1,
+};
+
+fn resources() -> Resources {
+    Resources {
+        cpu: MilliCpu(1),
+        memory: Bytes(2),
+        disk: Bytes(3),
+        ..Resources::default()
+    }
+}
+
+pub const REPORT_BYTES: &[u8] = b"\x01\x12\x02\x05\x06\x07\x08\x09\x0a\x01x";
+
+pub fn report() -> RunReport {
+    RunReport {
+        exit: ExitStatus::Signal(9),
+        cause: StopCause::Timeout,
+        wall: Millis(6),
+        cpu_us: 7,
+        memory_peak: 8,
+        stdout_bytes: 9,
+        stderr_bytes: 10,
+        ..RunReport::not_started(TimeMs(5), "x")
+    }
+}
+
+pub fn outcome(report: RunReport) -> TaskOutcome {
+    TaskOutcome {
+        task: TASK,
+        report,
+        result: Some("{}".into()),
+        tail: "t".into(),
+    }
+}
+
+pub const HELLO_BYTES: &[u8] = b"\x09\x01n\x01\x01k\x01v\x01\x02\x03\
+    \x01o\x01k\x01x\x04\x05\x06\x01v\x01h\x01\x01s\x01\x01\x01i\x00\
+    \x01\x07\x03\x01\x01\x05\x01\x08\x00\x06";
+
+pub fn hello() -> Hello {
+    Hello {
+        labels: [("k".to_owned(), "v".to_owned())].into(),
+        capacity: resources(),
+        facts: NodeFacts {
+            os: "o".into(),
+            kernel: "k".into(),
+            arch: "x".into(),
+            cpus: 4,
+            memory: Bytes(5),
+            disk: Bytes(6),
+            version: "v".into(),
+            hostname: "h".into(),
+            sandbox: vec!["s".into()],
+            isolation: true,
+            images: vec!["i".into()],
+            ..NodeFacts::default()
+        },
+        tasks: vec![(TASK, Holding::Running(TimeMs(5)))],
+        sandboxes: vec![(SANDBOX, SandboxStatus::Running(TimeMs(6)))],
+        ..Hello::empty(NodeId(Id(9)), "n".parse().unwrap())
+    }
+}
+
+pub const READINGS_BYTES: &[u8] =
+    b"\x01\0\0\0\0\0\0\xe0\x3f\x00\x01\x02\x01\x03\x01\x04\x01\x05\x06\x07\x08\x01";
+
+pub fn readings() -> Readings {
+    Readings {
+        cpu: Some(0.5),
+        memory_used: Some(2),
+        memory_total: Some(3),
+        disk_used: Some(4),
+        disk_total: Some(5),
+        running: 6,
+        waiting: 7,
+        sandboxes: 8,
+        pressure: true,
+        ..Readings::default()
+    }
+}
+
+/// The fields up to `single_instance`, where the spec ends in version 3.
+pub const JOB_SPEC_BYTES: &[u8] =
+    b"\x01j\x02ns\x00\x01t\x00\x01\x01x\x03\0\0\0\0\x01\x02\x03\x04\x05\
+    \x06\0\0\0\0\0\0\0\x40\x07\0\0\0\0\0\0\xe0\x3f\x01\x08\x01\x09\x02\x01\x0a\0\0\x01";
+
+pub fn job_spec() -> JobSpec {
+    let text = r#"{"job": "j", "command": ["x"], "array": 3}"#;
+    JobSpec {
+        namespace: "ns".parse().unwrap(),
+        task: "t".into(),
+        image: ImageRef::Host,
+        isolation: IsolationSpec::Sandbox,
+        resources: resources(),
+        pids: 4,
+        retries: 5,
+        backoff: Backoff {
+            initial: Millis(6),
+            factor: 2.0,
+            max: Millis(7),
+            jitter: 0.5,
+        },
+        timeout: Some(Millis(8)),
+        concurrency: Some(9),
+        priority: 1,
+        max_failures: Some(10),
+        single_instance: true,
+        ..prism_spec::parse_wire(WireKind::Job, text).unwrap().spec
+    }
+}
+
+pub fn job_message(spec: JobSpec) -> ToWorker {
+    ToWorker::Job(Box::new(JobBundle {
+        job: JOB,
+        spec: Arc::new(spec),
+        blobs: vec![("h".into(), "z".into())],
+    }))
+}
+
+pub const SANDBOX_SPEC_BYTES: &[u8] = b"\x01\x01s\x02ns\x00\x00\x01\x02\x03\x04\x00\x01\x05\x00";
+
+pub fn sandbox_spec() -> SandboxSpec {
+    SandboxSpec {
+        name: Some("s".parse().unwrap()),
+        namespace: "ns".parse().unwrap(),
+        image: ImageRef::Host,
+        snapshot: None,
+        resources: resources(),
+        pids: 4,
+        env: Default::default(),
+        timeout: Some(Millis(5)),
+        labels: Default::default(),
+        attached: Default::default(),
+    }
+}

@@ -184,6 +184,10 @@ impl Server {
             let cluster = Id::new(base, u128::from(sim.rng.draw()));
             self.suggest(sim, Command::Init { cluster }.into(), Origin::Nobody);
         }
+        // Some clusters upgrade only under a later leader, so that their stores mix both formats.
+        if !init || base.is_multiple_of(2) {
+            self.suggest(sim, Command::UpgradeFormat.into(), Origin::Nobody);
+        }
         self.timer(sim, LEASE_CHECK, Timer::Leases(fence.0));
         self.poke(sim);
     }
@@ -417,7 +421,7 @@ impl Server {
             return;
         };
         let mut batch = Batch::new();
-        for (key, value) in encode_batch(&round.changes) {
+        for (key, value) in encode_batch(&round.changes, control.state.data_format()) {
             match value {
                 Some(value) => batch.puts.push((key.into(), value.into())),
                 None => batch.deletes.push(key.into()),

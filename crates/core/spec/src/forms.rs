@@ -1,4 +1,4 @@
-//! Versions of the encoded job spec. Each version appends one field.
+//! The released postcard layouts of the job spec. Each appends one field; no more will be added.
 
 use std::borrow::Cow;
 

@@ -9,6 +9,7 @@ use crate::{Attachments, Lines, Project, SweepWork};
 
 /// A batch of tasks. A sweep is a job whose work is [`Work::Sweep`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct JobSpec {
     /// Its name; not unique, the id is.
     pub name: Name,
@@ -84,6 +85,7 @@ pub struct JobSpec {
 
 /// A folder or file of the machine that a task runs on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct VolumeSpec {
     /// Its absolute path there.
     pub path: String,
@@ -99,6 +101,7 @@ pub const ANYHOW: &str = "any:";
 /// How long a failed task waits: `initial * factor^(failures-1)`, at most `max`, then spread by `jitter` (0.2 = plus or
 /// minus 20%, drawn from the job's seed).
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Backoff {
     /// First wait.
     pub initial: Millis,
@@ -123,6 +126,7 @@ impl Default for Backoff {
 
 /// A file sent along; its content travels beside the spec, by digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct FileSpec {
     /// Relative path beneath the working directory, without `..`.
     pub path: String,
@@ -155,6 +159,7 @@ pub enum IsolationSpec {
 
 /// One task of a listed job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TaskSpec {
     /// Its name, if it has one.
     pub name: Option<Name>,
@@ -166,6 +171,7 @@ pub struct TaskSpec {
 
 /// The tasks of a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Work {
     /// The same command `count` times; the index is in `PRISM_TASK_INDEX` and `{index}`.
     Array {

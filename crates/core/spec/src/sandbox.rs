@@ -9,6 +9,7 @@ use crate::ImageRef;
 
 /// An isolated Linux that lives until it is deleted or its time is over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct SandboxSpec {
     /// Its name, if it has one; unique among the living.
     pub name: Option<Name>,

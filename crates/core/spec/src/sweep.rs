@@ -7,6 +7,7 @@ use crate::{FileSpec, Plan};
 /// The work of a sweep. Beam `i` is point `i / runners` run by runner `i % runners`; the aggregate, if any, is the task after them, and
 /// keeps its number when beams are added.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct SweepWork {
     /// What runs each point; at least one. A sweep with a plain `script:` or `command:` has one, named `main`.
     pub runners: Vec<Runner>,
@@ -27,6 +28,7 @@ pub struct SweepWork {
 
 /// One way to work on a point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Runner {
     /// Its name, unique in the sweep.
     pub name: String,
@@ -38,6 +40,7 @@ pub struct Runner {
 
 /// One parameter's values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Dimension {
     /// One of these JSON scalars, each kept as its JSON text.
     Choice(Vec<String>),
@@ -79,6 +82,7 @@ pub enum Dimension {
 
 /// How points are taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Search {
     /// Every combination, the last parameter changing fastest.
     Grid,
@@ -105,6 +109,7 @@ pub enum Direction {
 
 /// A field of the result, and which way is better.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Objective {
     /// Which way.
     pub direction: Direction,
@@ -147,6 +152,7 @@ impl EarlyStop {
 /// Tuning", MLSys 2020). Rung `k` (of `rounds`) is reached with the `first * factor^k`-th JSON line that has the metric;
 /// a beam that is not in the best `1/factor` of those that have reached the rung is stopped, once `factor` have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Halving {
     /// Field of the JSON lines that the script prints while it runs.
     pub metric: String,
@@ -162,6 +168,7 @@ pub struct Halving {
 
 /// A command that runs in a sandbox of its own over all results (`results.json` in its working directory).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Aggregate {
     /// Program and arguments.
     pub command: Vec<String>,

@@ -132,6 +132,9 @@ fn a_submission_comes_through_a_request_unchanged() {
         let stored = serde_json::to_vec(&submission.spec).unwrap();
         let loaded: prism_spec::JobSpec = serde_json::from_slice(&stored).unwrap();
         assert_eq!(loaded, submission.spec);
+        let stored = prism_types::named::append(&submission.spec, Vec::new()).unwrap();
+        let loaded: prism_spec::JobSpec = prism_types::named::decode(&stored).unwrap();
+        assert_eq!(loaded, submission.spec);
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use prism_types::{JobId, Name, NodeId, NodeNo, SandboxId, TaskState, TimeMs, TokenId};
 
-use crate::codec::pack_renewed;
+use crate::codec::encode_event;
 use crate::history::checksum;
 use crate::node_failures;
 use crate::state::{Index, Shape};
@@ -38,6 +38,7 @@ impl State {
     )]
     fn apply_one(&mut self, change: &Change) {
         match change {
+            Change::FormatUpgraded => self.meta.data_format = crate::DataFormat::Named,
             Change::Meta(meta) => self.meta = meta.clone(),
             Change::Node(record) => self.put_node(record),
             Change::NodeRemoved(id) => {
@@ -107,10 +108,11 @@ impl State {
                     self.index.footprints.add_results(job, records);
                 }
             }
-            Change::Event(event) => self
-                .index
-                .events
-                .add(event, || checksum(&pack_renewed(event))),
+            Change::Event(event) => {
+                let format = self.data_format();
+                let sum = || checksum(&encode_event(event, format));
+                self.index.events.add(event, sum);
+            }
             Change::EventsRemoved(seqs) => self.index.events.remove(seqs),
             Change::History(record) => self.history = record.clone(),
             Change::Owner(id, owner) => {

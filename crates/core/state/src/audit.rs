@@ -55,6 +55,7 @@ pub struct Audit {
     /// Whether it was carried out: `applied` or `unknown`. What was refused is not kept.
     pub outcome: Outcome,
     /// SHA-256 of the stored bytes of the audit event before; zeros for the first.
+    #[serde(with = "crate::codec::binary")]
     pub prev: [u8; 32],
 }
 

@@ -35,6 +35,8 @@ pub enum Change {
     Webhook(Box<crate::WebhookRecord>),
     /// A webhook is removed.
     WebhookRemoved(prism_types::Name, prism_types::Name),
+    /// Later changes use [`crate::DataFormat::Named`]. It has no key; a [`Change::Meta`] follows.
+    FormatUpgraded,
     /// `meta`.
     Meta(MetaRecord),
     /// `nodes/ID`.

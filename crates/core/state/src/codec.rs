@@ -1,6 +1,9 @@
-//! Encodes records as a version byte followed by postcard. New fields are appended and take their defaults in older
-//! records ([`prism_types::without_last`]). Job specs use the oldest version that can represent them, so older servers
-//! can read them. Corrupt data returns an error naming the key and never panics.
+//! Encodes records as a version byte followed by the cluster's [`DataFormat`]. Task blocks, results
+//! and lane counts always use postcard. The `pack` and `unpack` functions implement the released
+//! postcard layouts. Corrupt data returns an error naming the key and never panics.
+
+pub(crate) mod binary;
+mod format;
 
 pub(crate) mod notes;
 
@@ -17,6 +20,9 @@ use crate::{
     Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
     ResultRecord, Retention, SandboxRecord, StoredJob, TokenRecord, key,
 };
+
+pub use format::DataFormat;
+pub(crate) use format::decode;
 
 /// A key and its new value; `None` deletes it.
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
@@ -62,7 +68,7 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// A record in its second form.
-pub(crate) fn pack_renewed<T: LegacyRecord>(value: &T) -> Vec<u8> {
+fn pack_renewed<T: LegacyRecord>(value: &T) -> Vec<u8> {
     pack_as(SECOND, value)
 }
 
@@ -249,7 +255,7 @@ pub fn decode_results_of(
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt> {
-    unpack(key, value)
+    decode(key, value, unpack)
 }
 
 /// Reads a value under [`crate::events_prefix`].
@@ -257,7 +263,12 @@ pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Corrupt> {
-    unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt)
+decode(key, value, |key, value| unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt))
+}
+
+/// The stored bytes of an event, which the audit chain hashes.
+pub(crate) fn encode_event(event: &EventRecord, format: DataFormat) -> Vec<u8> {
+    format.encode(event, pack_renewed)
 }
 
 /// Reads the value of [`crate::meta_key`].
@@ -265,7 +276,7 @@ pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Corrupt> {
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_meta(key: &[u8], value: &[u8]) -> Result<MetaRecord, Corrupt> {
-    unpack_renewed(key, value)
+    decode(key, value, unpack_renewed)
 }
 
 /// Reads the value of a [`crate::blob_key`]: the content itself.
@@ -282,19 +293,23 @@ impl Change {
         clippy::too_many_lines,
         reason = "a table, with a line for each and no catch-all"
     )]
-    pub fn encode(&self) -> Vec<KeyValue> {
+    pub fn encode(&self, format: DataFormat) -> Vec<KeyValue> {
         let put = |key: String, value: Vec<u8>| vec![(key.into_bytes(), Some(value))];
         let delete = |key: String| vec![(key.into_bytes(), None)];
         match self {
-            Self::Meta(r) => put(key::META.to_owned(), pack_renewed(r)),
-            Self::Node(r) => put(key::node(r.id), pack_node(r)),
+            Self::FormatUpgraded => Vec::new(),
+            Self::Meta(r) => put(key::META.to_owned(), format.encode(r, pack_renewed)),
+            Self::Node(r) => put(key::node(r.id), format.encode(&**r, pack_node)),
             Self::NodeRemoved(id) => delete(key::node(*id)),
             Self::JobAdded(r, spec) => vec![
-                (key::job(r.id).into_bytes(), Some(pack(r))),
-                (key::spec(r.id).into_bytes(), Some(pack_spec(spec))),
+                (key::job(r.id).into_bytes(), Some(format.encode(r, pack))),
+                (
+                    key::spec(r.id).into_bytes(),
+                    Some(format.encode(&**spec, pack_spec)),
+                ),
             ],
-            Self::Spec(id, spec) => put(key::spec(*id), pack_spec(spec)),
-            Self::Job(r) => put(key::job(r.id), pack(r)),
+            Self::Spec(id, spec) => put(key::spec(*id), format.encode(&**spec, pack_spec)),
+            Self::Job(r) => put(key::job(r.id), format.encode(r, pack)),
             Self::Block { job, number, block } => {
                 put(key::block(*job, *number), pack(&block.to_stored()))
             }
@@ -311,48 +326,50 @@ impl Change {
                 records,
             } => put(
                 key::results(*job, *block, *seq),
-                notes::pack_results(records, false),
+                notes::pack_results(records, format == DataFormat::Named),
             ),
             Self::Sweep(id, r) => put(
                 key::sweep(*id),
-                pack_earliest(r, 2, r.finish != Finish::No || r.reopened.0 > 0),
+                format.encode(r, |r| {
+                    pack_earliest(r, 2, r.finish != Finish::No || r.reopened.0 > 0)
+                }),
             ),
             Self::Beam(id, beam, r) => put(
                 key::beam(*id, *beam),
-                pack_earliest(r, 2, r.resumed || r.chosen.is_some()),
+                format.encode(r, |r| pack_earliest(r, 2, r.resumed || r.chosen.is_some())),
             ),
-            Self::Sandbox(r) => put(key::sandbox(r.id), pack_sandbox(r)),
+            Self::Sandbox(r) => put(key::sandbox(r.id), format.encode(r, pack_sandbox)),
             Self::SandboxRemoved(id) => delete(key::sandbox(*id)),
-            Self::Token(r) => put(key::token(r.id), pack_token(r)),
+            Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
-            Self::Namespace(r) => put(key::namespace(&r.name), pack_namespace(r)),
+            Self::Namespace(r) => put(key::namespace(&r.name), format.encode(r, pack_namespace)),
             Self::NamespaceRemoved(name) => delete(key::namespace(name)),
-            Self::JoinToken(r) => put(key::join_token(r.id), pack(r)),
+            Self::JoinToken(r) => put(key::join_token(r.id), format.encode(r, pack)),
             Self::JoinTokenRemoved(id) => delete(key::join_token(*id)),
-            Self::Member(r) => put(key::member(r.id), pack(r)),
+            Self::Member(r) => put(key::member(r.id), format.encode(r, pack)),
             Self::MemberRemoved(id) => delete(key::member(*id)),
-            Self::Server(r) => put(key::server(r.id), pack(r)),
-            Self::Denied(r) => put(key::denied(r.whom), pack(r)),
+            Self::Server(r) => put(key::server(r.id), format.encode(r, pack)),
+            Self::Denied(r) => put(key::denied(r.whom), format.encode(r, pack)),
             Self::DeniedRemoved(whom) => delete(key::denied(*whom)),
             Self::Rotation(r) => put(
                 key::ROTATION.to_owned(),
-                pack_earliest(&**r, 1, !r.earlier.is_empty()),
+                format.encode(&**r, |r| pack_earliest(r, 1, !r.earlier.is_empty())),
             ),
-            Self::Gossip(r) => put(key::GOSSIP.to_owned(), pack(r)),
-            Self::Key(k, r) => put(key::idempotency(k), pack(r)),
+            Self::Gossip(r) => put(key::GOSSIP.to_owned(), format.encode(r, pack)),
+            Self::Key(k, r) => put(key::idempotency(k), format.encode(r, pack)),
             Self::KeyRemoved(k) => delete(key::idempotency(k)),
-            Self::Event(r) => put(key::event_key(r.seq), pack_renewed(r)),
+            Self::Event(r) => put(key::event_key(r.seq), encode_event(r, format)),
             Self::JobRemoved(job) => job_keys(job),
-            Self::History(r) => put(key::HISTORY.to_owned(), pack(r)),
+            Self::History(r) => put(key::HISTORY.to_owned(), format.encode(r, pack)),
             Self::BlobRemoved(sha) => delete(key::blob_key(sha)),
-            Self::Owner(id, r) => put(key::owner(*id), pack(r)),
+            Self::Owner(id, r) => put(key::owner(*id), format.encode(r, pack)),
             Self::OwnerRemoved(id) => delete(key::owner(*id)),
-            Self::Webhook(r) => put(key::webhook(&r.namespace, &r.name), pack(r)),
+            Self::Webhook(r) => put(key::webhook(&r.namespace, &r.name), format.encode(r, pack)),
             Self::WebhookRemoved(namespace, name) => delete(key::webhook(namespace, name)),
-            Self::Secret(r) => put(key::secret(&r.namespace, &r.name), pack(r)),
+            Self::Secret(r) => put(key::secret(&r.namespace, &r.name), format.encode(r, pack)),
             Self::SecretRemoved(namespace, name) => delete(key::secret(namespace, name)),
-            Self::Retention(r) => put(key::RETENTION.to_owned(), pack(r)),
-            Self::Removed(r) => put(key::removed(r.id), pack(r)),
+            Self::Retention(r) => put(key::RETENTION.to_owned(), format.encode(r, pack)),
+            Self::Removed(r) => put(key::removed(r.id), format.encode(r, pack)),
             Self::RemovedForgotten(id) => delete(key::removed(*id)),
             Self::EventsRemoved(seqs) => seqs
                 .iter()
@@ -385,7 +402,13 @@ impl Change {
 
 /// The keys and values of many decisions in order, each key once with its last value: what one commit of the store takes.
 /// Records that are replaced again within the batch are not encoded twice.
-pub fn encode_batch<'a>(changes: impl IntoIterator<Item = &'a Change>) -> Vec<KeyValue> {
+///
+/// `format` is [`crate::State::data_format`], from before or after the changes. In a batch that upgrades the format,
+/// earlier changes keep the legacy encoding, because the audit chain already contains the hashes of those bytes.
+pub fn encode_batch<'a>(
+    changes: impl IntoIterator<Item = &'a Change>,
+    format: DataFormat,
+) -> Vec<KeyValue> {
     let changes: Vec<&Change> = changes.into_iter().collect();
     let mut last: BTreeMap<String, usize> = BTreeMap::new();
     for (i, change) in changes.iter().enumerate() {
@@ -393,13 +416,20 @@ pub fn encode_batch<'a>(changes: impl IntoIterator<Item = &'a Change>) -> Vec<Ke
             last.insert(key, i);
         }
     }
+    let upgrade = changes
+        .iter()
+        .position(|change| matches!(change, Change::FormatUpgraded));
     let mut out: BTreeMap<Vec<u8>, Option<Vec<u8>>> = BTreeMap::new();
     for (i, change) in changes.iter().enumerate() {
         let superseded = change
             .replaces()
             .is_some_and(|key| last.get(&key).is_some_and(|l| *l != i));
         if !superseded {
-            out.extend(change.encode());
+            out.extend(change.encode(match upgrade {
+                Some(at) if i < at => DataFormat::Legacy,
+                Some(_) => DataFormat::Named,
+                None => format,
+            }));
         }
     }
     out.into_iter().collect()

@@ -82,6 +82,8 @@ pub enum Command {
     /// A leader begins, and knows nothing of the leases that those before it gave: what they gave up without a node's word begins
     /// again when the last of them is over.
     TakeOver,
+    /// Switches to [`crate::DataFormat::Named`] permanently. The leader first checks that every server reads it.
+    UpgradeFormat,
     /// The time of day was set, or the machine has slept: what has time left keeps it. Decided at the new time.
     StepClock {
         /// Milliseconds forward, or back.
@@ -470,6 +472,8 @@ pub struct Join {
     pub address: IpAddr,
     /// Where the others reach it, if it wants to be a server.
     pub server: Option<String>,
+    /// The newest data format that the node reads.
+    pub data_format: crate::DataFormat,
 }
 
 /// A node's registration.

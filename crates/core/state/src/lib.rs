@@ -47,8 +47,8 @@ pub use block::{BLOCK, Block};
 pub use cell::Cell;
 pub use change::{Action, Change, Changes, Reply, StoredJob};
 pub use codec::{
-    Corrupt, KeyValue, decode_blob, decode_event, decode_history, decode_meta, decode_results,
-    decode_results_of, encode_batch,
+    Corrupt, DataFormat, KeyValue, decode_blob, decode_event, decode_history, decode_meta,
+    decode_results, decode_results_of, encode_batch,
 };
 pub use command::{
     Command, Expiry, IdempotencyKey, Incomplete, Join, METRIC_LINE_MAX, Metric, Placement, Plan,

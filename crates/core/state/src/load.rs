@@ -10,7 +10,7 @@ use prism_types::{JobId, NodeNo};
 use crate::block::StoredBlock;
 use crate::codec::notes::unpack_job;
 use crate::codec::{
-    Corrupt, corrupt, unpack, unpack_node, unpack_renewed, unpack_sandbox, unpack_spec,
+    Corrupt, corrupt, decode, unpack, unpack_node, unpack_renewed, unpack_sandbox, unpack_spec,
     unpack_token,
 };
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
@@ -144,10 +144,10 @@ impl State {
         bytes
     }
 
-    /// The state as keys and values in the order of keys: what the store holds of it, payloads left out.
+    /// The state as keys and values in key order and in the current format, without results, events and blobs.
     pub fn entries(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
         let changes = self.to_changes();
-        let pairs = encode_batch(&changes).into_iter();
+        let pairs = encode_batch(&changes, self.data_format()).into_iter();
         pairs.filter_map(|(k, v)| Some((k, v?))).collect()
     }
 
@@ -216,39 +216,52 @@ impl Loaded {
         let text = std::str::from_utf8(key).map_err(|e| corrupt(key, e))?;
         let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
         match kind {
-            "meta" => self.first.push(Change::Meta(unpack_renewed(key, value)?)),
+            "meta" => self
+                .first
+                .push(Change::Meta(decode(key, value, unpack_renewed)?)),
             "nodes" => self
                 .first
-                .push(Change::Node(Arc::new(unpack_node(key, value)?))),
-            "tokens" => self.last.push(Change::Token(unpack_token(key, value)?)),
+                .push(Change::Node(Arc::new(decode(key, value, unpack_node)?))),
+            "tokens" => self
+                .last
+                .push(Change::Token(decode(key, value, unpack_token)?)),
             "namespaces" => self
                 .first
-                .push(Change::Namespace(unpack_renewed(key, value)?)),
-            "owners" => self
+                .push(Change::Namespace(decode(key, value, unpack_renewed)?)),
+            "owners" => self.last.push(Change::Owner(
+                id_of(key, rest)?,
+                decode(key, value, unpack)?,
+            )),
+            "retention" => self
                 .last
-                .push(Change::Owner(id_of(key, rest)?, unpack(key, value)?)),
-            "retention" => self.last.push(Change::Retention(unpack(key, value)?)),
-            "removed" => self.last.push(Change::Removed(unpack(key, value)?)),
-            "history" => self.last.push(Change::History(unpack(key, value)?)),
-            "joins" => self.last.push(Change::JoinToken(unpack(key, value)?)),
-            "members" => self.last.push(Change::Member(unpack(key, value)?)),
-            "servers" => self.last.push(Change::Server(unpack(key, value)?)),
-            "denied" => self.last.push(Change::Denied(unpack(key, value)?)),
-            "rotation" => self
+                .push(Change::Retention(decode(key, value, unpack)?)),
+            "removed" => self.last.push(Change::Removed(decode(key, value, unpack)?)),
+            "history" => self.last.push(Change::History(decode(key, value, unpack)?)),
+            "joins" => self
                 .last
-                .push(Change::Rotation(Box::new(unpack_renewed(key, value)?))),
-            "gossip" => self.last.push(Change::Gossip(unpack(key, value)?)),
-            "sandboxes" => self.last.push(Change::Sandbox(unpack_sandbox(key, value)?)),
-            "webhooks" => self.last.push(Change::Webhook(unpack(key, value)?)),
-            "secrets" => self.last.push(Change::Secret(unpack(key, value)?)),
+                .push(Change::JoinToken(decode(key, value, unpack)?)),
+            "members" => self.last.push(Change::Member(decode(key, value, unpack)?)),
+            "servers" => self.last.push(Change::Server(decode(key, value, unpack)?)),
+            "denied" => self.last.push(Change::Denied(decode(key, value, unpack)?)),
+            "rotation" => self.last.push(Change::Rotation(Box::new(decode(
+                key,
+                value,
+                unpack_renewed,
+            )?))),
+            "gossip" => self.last.push(Change::Gossip(decode(key, value, unpack)?)),
+            "sandboxes" => self
+                .last
+                .push(Change::Sandbox(decode(key, value, unpack_sandbox)?)),
+            "webhooks" => self.last.push(Change::Webhook(decode(key, value, unpack)?)),
+            "secrets" => self.last.push(Change::Secret(decode(key, value, unpack)?)),
             "keys" => self
                 .last
-                .push(Change::Key(rest.into(), unpack(key, value)?)),
+                .push(Change::Key(rest.into(), decode(key, value, unpack)?)),
             "jobs" => {
-                self.jobs.insert(id_of(key, rest)?, unpack_job(key, value)?);
+                self.jobs.insert(id_of(key, rest)?, decode(key, value, unpack_job)?);
             }
             "specs" => {
-                let spec = Arc::new(unpack_spec(key, value)?);
+                let spec = Arc::new(decode(key, value, unpack_spec)?);
                 self.specs.insert(id_of(key, rest)?, spec);
             }
             "tasks" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
@@ -273,8 +286,8 @@ impl Loaded {
             .map(|n| u32::from_str_radix(n, 16).map_err(|e| corrupt(key, e)))
             .transpose()?;
         let change = match (kind, number) {
-            ("sweeps", None) => Change::Sweep(job, unpack_renewed(key, value)?),
-            ("sweeps", Some(beam)) => Change::Beam(job, beam, unpack_renewed(key, value)?),
+            ("sweeps", None) => Change::Sweep(job, decode(key, value, unpack_renewed)?),
+            ("sweeps", Some(beam)) => Change::Beam(job, beam, decode(key, value, unpack_renewed)?),
             ("lanes", Some(node)) => Change::Lanes {
                 job,
                 node: NodeNo(node),

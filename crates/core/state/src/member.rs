@@ -31,6 +31,7 @@ pub struct JoinTokenRecord {
     /// Its public half.
     pub id: TokenId,
     /// SHA-256 of the secret.
+    #[serde(with = "crate::codec::binary")]
     pub hash: [u8; 32],
     /// What joins with it.
     pub role: MemberRole,
@@ -58,6 +59,7 @@ pub struct MemberRecord {
     /// Its name, unique among members.
     pub name: Name,
     /// SHA-256 of its public key (`SubjectPublicKeyInfo`, DER).
+    #[serde(with = "crate::codec::binary")]
     pub key: [u8; 32],
     /// Labels from its token, or from an administrator.
     pub labels: Labels,
@@ -89,6 +91,7 @@ pub struct GossipRecord {
     /// The names of the keys, which tell nothing of them; the first one seals, all open.
     pub keys: Vec<[u8; 4]>,
     /// The keys, sealed.
+    #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
 }
 
@@ -98,7 +101,7 @@ pub enum DenyTarget {
     /// A node, whatever it shows; of a server, also all that it signed.
     Node(NodeId),
     /// Whoever shows a certificate with this SHA-256.
-    Certificate([u8; 32]),
+    Certificate(#[serde(with = "crate::codec::binary")] [u8; 32]),
 }
 
 impl fmt::Display for DenyTarget {

@@ -1,4 +1,4 @@
-//! The stored record types. Changing a record's fields requires a new version byte in `codec`.
+//! The stored record types. Field names and order are part of the stored formats; see ADR 24.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +23,11 @@ pub struct MetaRecord {
     pub events_first: u64,
     /// Number of the next event.
     pub events_next: u64,
+    /// The encoding in which records are written.
+    #[serde(default, with = "prism_types::named::only")]
+    pub data_format: crate::DataFormat,
     /// SHA-256 of the stored bytes of the last audit event; zeros before the first.
-    #[serde(default)]
+    #[serde(default, with = "crate::codec::binary")]
     pub audit_head: [u8; 32],
 }
 
@@ -254,6 +257,7 @@ pub struct TokenRecord {
     /// Of what.
     pub scope: Scope,
     /// SHA-256 of the secret.
+    #[serde(with = "crate::codec::binary")]
     pub hash: [u8; 32],
     /// Made.
     pub created: TimeMs,
@@ -268,6 +272,7 @@ pub struct TokenRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// Digest of the request.
+    #[serde(with = "crate::codec::binary")]
     pub digest: [u8; 32],
     /// Its answer.
     pub reply: crate::Reply,

@@ -19,8 +19,10 @@ const CLIENTS: Millis = Millis(90 * 24 * 3_600_000);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootRecord {
     /// DER.
+    #[serde(with = "crate::codec::binary")]
     pub certificate: Vec<u8>,
     /// Of its key.
+    #[serde(with = "crate::codec::binary")]
     pub pin: [u8; 32],
 }
 

@@ -13,6 +13,7 @@ pub struct SecretRecord {
     /// Unique there.
     pub name: String,
     /// Its value, as `prism-secrets` has sealed it.
+    #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
     /// When it was set last.
     pub updated: TimeMs,

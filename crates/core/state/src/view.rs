@@ -111,6 +111,11 @@ impl State {
         &self.meta
     }
 
+    /// The encoding in which the cluster writes records.
+    pub fn data_format(&self) -> crate::DataFormat {
+        self.meta.data_format
+    }
+
     /// Every job, oldest first; `rev()` for newest first.
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
         self.jobs.values()

@@ -21,6 +21,7 @@ pub struct WebhookRecord {
     /// Only of work with these.
     pub labels: Labels,
     /// What messages are signed with, as `prism-secrets` has sealed it.
+    #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
     /// Whether the URL may lead to a private address.
     pub allow_private: bool,

@@ -49,6 +49,28 @@ fn world() -> World {
 }
 
 #[test]
+fn the_chain_survives_a_format_upgrade_within_one_commit() {
+    let mut w = world();
+    let mut changes = Vec::new();
+    for proposal in [
+        asked("job_submit", submission(3, array(1))),
+        Command::UpgradeFormat.into(),
+        asked("job_submit", submission(4, array(1))),
+    ] {
+        let decided = propose(&w.state, &proposal, w.now).unwrap();
+        w.state.apply(&decided.changes);
+        changes.extend(decided.changes);
+    }
+    let batch = encode_batch(&changes, DataFormat::Named);
+    assert_eq!(batch, encode_batch(&changes, DataFormat::Legacy));
+    w.store
+        .extend(batch.into_iter().map(|(key, value)| (key, value.unwrap())));
+    let found = w.audit_check();
+    assert_eq!((found.events, found.broken), (5, None));
+    w.check();
+}
+
+#[test]
 fn each_change_that_is_asked_for_has_its_event_in_the_same_commit() {
     let w = world();
     let all = audits(&w);

@@ -5,6 +5,7 @@
 mod common;
 
 mod audit;
+mod data_format;
 mod drain;
 mod gossip;
 mod job_messages;

@@ -43,6 +43,7 @@ fn join_of(node: u32, token: u32) -> Join {
         key: [u8::try_from(node).unwrap(); 32],
         address: "10.1.2.3".parse().unwrap(),
         server: None,
+        data_format: DataFormat::Named,
     }
 }
 
@@ -56,6 +57,32 @@ fn with_token(uses: u32) -> World {
     let new = new_token(&w, 0, uses);
     w.ok(Command::CreateJoinToken(new));
     w
+}
+
+#[test]
+fn an_older_node_is_refused_only_as_a_server_of_an_upgraded_cluster() {
+    for (role, upgraded, refusal) in [
+        (MemberRole::Server, true, Some(Reason::Conflict)),
+        (MemberRole::Server, false, None),
+        (MemberRole::Worker, true, None),
+    ] {
+        let mut w = world();
+        if upgraded {
+            w.ok(Command::UpgradeFormat);
+        }
+        let token = JoinTokenRecord {
+            role,
+            ..new_token(&w, 0, 1)
+        };
+        w.ok(Command::CreateJoinToken(token));
+        let joined = w.run(Command::Join(Join {
+            role,
+            server: (role == MemberRole::Server).then(|| "h:1".to_owned()),
+            data_format: DataFormat::Legacy,
+            ..join_of(0, 0)
+        }));
+        assert_eq!(joined.err().map(|why| why.reason), refusal);
+    }
 }
 
 #[test]

@@ -149,6 +149,18 @@ fn restored(old: &World, own: &World) -> (World, Restored) {
 }
 
 #[test]
+fn a_restore_keeps_the_newer_data_format() {
+    for upgraded in 0..2 {
+        let mut worlds = [old(), new()];
+        worlds[upgraded].ok(Command::UpgradeFormat);
+        let (w, _) = restored(&worlds[0], &worlds[1]);
+        assert_eq!(w.state.data_format(), DataFormat::Named);
+        let audit = w.audit_check();
+        assert_eq!((audit.events, audit.broken), (2, None));
+    }
+}
+
+#[test]
 fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
     let (old, own) = (old(), new());
     let (mut w, made) = restored(&old, &own);

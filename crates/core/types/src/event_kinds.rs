@@ -9,6 +9,7 @@ pub const EVENT_KINDS: &[&str] = &[
     "cluster.recovered",
     "cluster.restored",
     "cluster.retention",
+    "cluster.upgraded",
     "gossip.keys",
     "job.cancelled",
     "job.cancelling",

@@ -131,10 +131,15 @@ macro_rules! quantity_serde {
     ($name:ident, $raw:ty, $number:expr) => {
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-                if s.is_human_readable() {
+                let wide = u128::from(self.0);
+                if !s.is_human_readable() {
+                    self.0.serialize(s)
+                } else if i64::try_from(wide).is_ok() {
                     s.collect_str(self)
                 } else {
-                    self.0.serialize(s)
+                    // The parser refuses such sizes, but records hold them, as for "no limit".
+                    // MessagePack writes a `u128` as 16 bytes, which JSON input cannot produce.
+                    s.serialize_u128(wide)
                 }
             }
         }
@@ -152,6 +157,11 @@ macro_rules! quantity_serde {
                     }
                     fn visit_str<E: serde::de::Error>(self, s: &str) -> Result<$name, E> {
                         s.parse().map_err(E::custom)
+                    }
+                    fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<$name, E> {
+                        let wide = <[u8; 16]>::try_from(bytes).map_err(E::custom)?;
+                        let raw = <$raw>::try_from(u128::from_be_bytes(wide));
+                        raw.map($name).map_err(E::custom)
                     }
                     fn visit_u64<E: serde::de::Error>(self, n: u64) -> Result<$name, E> {
                         n.to_string().parse().map_err(E::custom)
@@ -228,6 +238,28 @@ mod tests {
         assert_eq!("256Mi".parse(), Ok(Bytes::mib(256)));
         assert_eq!("1.5Gi".parse(), Ok(Bytes::mib(1536)));
         assert_eq!(Bytes::mib(256).to_string(), "256Mi");
+    }
+
+    #[test]
+    fn extreme_quantities_survive_the_named_encoding() {
+        for (small, large) in [
+            (0, 0),
+            (1, 1 << 63),
+            (333, u64::MAX >> 1),
+            (u32::MAX, u64::MAX),
+        ] {
+            let resources = Resources {
+                cpu: MilliCpu(small),
+                memory: Bytes(large),
+                disk: Bytes(small.into()),
+                gpu: MilliGpu(small),
+            };
+            let bytes = crate::named::append(&resources, Vec::new()).unwrap();
+            assert_eq!(
+                crate::named::decode::<Resources>(&bytes).unwrap(),
+                resources
+            );
+        }
     }
 
     #[test]

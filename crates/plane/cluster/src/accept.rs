@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use prism_control::Control;
 use prism_pki::{Peer, handshake_kind, is_judged};
+use prism_state::DataFormat;
 use prism_store::BoxFuture;
 use prism_transport::{WireError, versions};
 use prism_types::NodeId;
@@ -157,7 +158,7 @@ async fn welcome(
         shaken = shaking => shaken,
         () = place.leave.cancelled() => return,
     };
-    let (purpose, mut stream) = match shaken {
+    let (purpose, format, mut stream) = match shaken {
         Ok(Ok(shaken)) => shaken,
         Ok(Err(error)) => {
             // A verdict on a certificate was counted and told of where it was given.
@@ -173,7 +174,7 @@ async fn welcome(
     let leave = place.leave.clone();
     let done = match purpose {
         Purpose::Join | Purpose::JoinEtcd | Purpose::JoinVault => tokio::select! {
-            done = Box::pin(join(&mut stream, from.ip(), &listener, purpose)) => done,
+            done = Box::pin(join(&mut stream, from.ip(), &listener, purpose, format)) => done,
             () = leave.cancelled() => return,
         },
         Purpose::Renew | Purpose::Return => Box::pin(renew(&mut stream, &listener)).await,
@@ -209,7 +210,7 @@ async fn welcome(
 async fn shake(
     stream: TcpStream,
     listener: &ClusterListener,
-) -> io::Result<(Purpose, TlsStream<TcpStream>)> {
+) -> io::Result<(Purpose, DataFormat, TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let asked = start.client_hello().alpn();
     let asked: Vec<&[u8]> = asked.into_iter().flatten().collect();
@@ -222,10 +223,14 @@ async fn shake(
         }
         return Err(strange(why));
     };
+    let format = match asked.contains(&crate::alpn::NAMED_RECORDS) {
+        true => DataFormat::Named,
+        false => DataFormat::Legacy,
+    };
     let face = listener.face(purpose);
     let face = face.ok_or_else(|| strange("this server has no bootstrap token".to_owned()))?;
     let stream = start.into_stream(face).await?;
-    Ok((purpose, stream))
+    Ok((purpose, format, stream))
 }
 
 /// Why none of these protocols is spoken here.
@@ -268,6 +273,7 @@ async fn join(
     from: IpAddr,
     listener: &ClusterListener,
     purpose: Purpose,
+    data_format: DataFormat,
 ) -> Result<(), Ended> {
     let by_vault = purpose == Purpose::JoinVault;
     let AskByVault { ask, on_etcd } = match by_vault {
@@ -278,7 +284,11 @@ async fn join(
         },
     };
     let (node, name) = (ask.node, ask.name.clone());
-    let beneath = Beneath { on_etcd, by_vault };
+    let beneath = Beneath {
+        on_etcd,
+        by_vault,
+        data_format,
+    };
     let answer = listener.admit(ask, from, beneath).await;
     match &answer {
         Answer::Given(_) | Answer::ByVault(_) => {

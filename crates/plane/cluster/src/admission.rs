@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use prism_control::{Control, LeaderState};
 use prism_pki::{IdentityError, JoinSecret, Peer, Role, requested};
-use prism_state::{Command, Join, MemberRole};
+use prism_state::{Command, DataFormat, Join, MemberRole};
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::ClusterListener;
@@ -64,7 +64,7 @@ impl ClusterListener {
             Ok(control) => control,
             Err(answer) => return answer,
         };
-        self.admitted(&control, ask, address)
+        self.admitted(&control, ask, address, beneath.data_format)
             .await
             .unwrap_or_else(Answer::No)
     }
@@ -74,6 +74,7 @@ impl ClusterListener {
         control: &Control,
         ask: Ask,
         address: IpAddr,
+        data_format: DataFormat,
     ) -> Result<Answer, Rejection> {
         let key = requested(&ask.request).map_err(|why| refusal(&why))?;
         self.may_sign_with(control).await?;
@@ -90,6 +91,7 @@ impl ClusterListener {
             key: key.0,
             address: address.to_canonical(),
             server: ask.server.as_ref().map(|s| s.address.clone()),
+            data_format,
         };
         let signed = self
             .sign_first(control, &join, (&ask.request, role))

@@ -81,6 +81,9 @@ pub(crate) async fn reach(
     protocol: &[u8],
 ) -> Result<TlsStream<TcpStream>, MemberError> {
     config.alpn_protocols = vec![protocol.to_vec()];
+    if [alpn::JOIN, alpn::JOIN_ETCD, alpn::JOIN_VAULT].contains(&protocol) {
+        config.alpn_protocols.push(alpn::NAMED_RECORDS.to_vec());
+    }
     let reached = async {
         let stream = TcpStream::connect(address).await?;
         let _best_effort = stream.set_nodelay(true);

@@ -55,6 +55,9 @@ pub(crate) mod alpn {
     pub(crate) const JOIN: &[u8] = b"prism/join/1";
     pub(crate) const JOIN_ETCD: &[u8] = b"prism/join-etcd/1";
     pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
+    /// Offered after a join protocol by nodes that read named records, and never selected. Older
+    /// servers ignore it, whereas they would refuse a new field in the join request.
+    pub(crate) const NAMED_RECORDS: &[u8] = b"prism/data/3";
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
     pub(crate) const RETURN: &[u8] = b"prism/return/1";
     pub(crate) const SESSION: &[u8] = b"prism/session/1";

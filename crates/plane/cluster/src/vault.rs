@@ -48,6 +48,8 @@ pub(crate) struct Beneath {
     pub(crate) on_etcd: bool,
     /// Vault signs for it.
     pub(crate) by_vault: bool,
+    /// The newest data format that the node reads.
+    pub(crate) data_format: prism_state::DataFormat,
 }
 
 /// A server that has its certificates elsewhere would never get one.

@@ -6,6 +6,7 @@ mod kit;
 
 mod cases;
 mod cohort;
+mod data_format;
 mod leader;
 mod leases;
 mod rejoin;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use prism_scheduler::NodeView;
-use prism_state::{Action, Change, Command, Reply, State, encode_batch};
+use prism_state::{Action, Change, Command, DataFormat, Reply, State, encode_batch};
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Leadership, Store, StoreError};
 use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
@@ -57,6 +57,10 @@ pub struct Leader {
     plan_again: Option<Instant>,
     /// What a cluster that has no id yet is to be called.
     id: Option<Id>,
+    /// The server on which this leader runs.
+    pub(crate) server_id: Option<NodeId>,
+    /// Whether the first round is committed.
+    initialised: bool,
 }
 
 impl std::fmt::Debug for Leader {
@@ -91,6 +95,8 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             placement: prism_scheduler::Config::default(),
             plan_again: None,
             id: None,
+            server_id: None,
+            initialised: false,
         };
         Ok((control, leader))
     })
@@ -205,6 +211,29 @@ impl Leader {
         self
     }
 
+    /// Sets the server on which this leader runs, so that a format upgrade need not wait for its
+    /// worker session.
+    #[must_use]
+    pub fn with_server_id(mut self, id: NodeId) -> Self {
+        self.server_id = Some(id);
+        self
+    }
+
+    /// Commits the first round, which upgrades the data format of a single-server cluster.
+    /// [`Leader::run`] does this unless it was done before.
+    ///
+    /// # Errors
+    /// When the commit fails; this leader must then be dropped.
+    pub fn initialise(&mut self) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move {
+            if !self.initialised {
+                self.first_round().await?;
+                self.initialised = true;
+            }
+            Ok(())
+        })
+    }
+
     /// Runs until `shutdown`, or until the store fails or another leader takes over.
     ///
     /// # Errors
@@ -214,7 +243,7 @@ impl Leader {
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ControlError>> {
         Box::pin(async move {
-            self.init().await?;
+            self.initialise().await?;
             let mut batch: Vec<Request> = Vec::new();
             loop {
                 let until = self.next_wake().await;
@@ -240,7 +269,7 @@ impl Leader {
     }
 
     /// What a leader decides before all else.
-    async fn init(&mut self) -> Result<(), ControlError> {
+    async fn first_round(&mut self) -> Result<(), ControlError> {
         let mut first = vec![Command::TakeOver];
         if self.control.read(|s| s.cluster().is_none()).await {
             let (ms, entropy) = self.control.mint();
@@ -312,6 +341,10 @@ impl Leader {
         let mut state = shared.state.write().await;
         state.set_time(now);
         let mut round = Round::default();
+        // Checked under the state lock, so that no server can join between check and upgrade.
+        if self.can_upgrade_format(&state) {
+            round.command(&mut state, &Command::UpgradeFormat, now);
+        }
         let mut taken = 0;
         for request in batch.iter() {
             if round.bytes > ROUND_BYTES {
@@ -338,7 +371,7 @@ impl Leader {
             round.command(&mut state, &Command::StepClock { by }, now.stepped(by));
         }
         if !round.changes.is_empty() {
-            let committed = self.commit(&round.changes).await;
+            let committed = self.commit(&round.changes, state.data_format()).await;
             if let Err(why) = &committed {
                 // Before the state is given up: it holds what was not committed.
                 shared.over.store(true, Ordering::SeqCst);
@@ -390,9 +423,9 @@ impl Leader {
         (silent < lease.0).then(|| Rejection::new(Reason::WrongState, why))
     }
 
-    async fn commit(&self, changes: &[Change]) -> Result<(), ControlError> {
+    async fn commit(&self, changes: &[Change], format: DataFormat) -> Result<(), ControlError> {
         let mut write = Batch::new();
-        for (key, value) in encode_batch(changes) {
+        for (key, value) in encode_batch(changes, format) {
             match value {
                 Some(value) => write.puts.push((key.into(), value.into())),
                 None => write.deletes.push(key.into()),

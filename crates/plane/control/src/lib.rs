@@ -7,6 +7,7 @@
 mod act;
 mod backup;
 mod clock;
+mod data_format;
 mod error;
 mod handle;
 mod leader;

@@ -7,8 +7,10 @@ use std::path::Path;
 
 use crate::error::NodeError;
 
-/// What a directory is now. A change after which versions before cannot use it takes the next number.
-const VERSION: u32 = 1;
+/// The version of a new directory, which every release accepts.
+const INITIAL_VERSION: u32 = 1;
+/// The newest version: a server whose cluster writes named records.
+const VERSION: u32 = 2;
 const NAME: &str = "prism-data";
 
 /// What only servers keep in theirs.
@@ -85,10 +87,22 @@ pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError>
             data.display()
         )));
     }
+    write_version(data, INITIAL_VERSION)
+}
+
+/// Makes releases that cannot read named records refuse the directory.
+pub(crate) fn raise(data: &Path) -> Result<(), NodeError> {
+    match read(data)? {
+        Some(VERSION) => Ok(()),
+        _ => write_version(data, VERSION),
+    }
+}
+
+fn write_version(data: &Path, version: u32) -> Result<(), NodeError> {
     let write = || {
         let temporary = data.join("format.tmp");
         let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{NAME} {VERSION}")?;
+        writeln!(file, "{NAME} {version}")?;
         file.sync_all()?;
         fs::rename(&temporary, path(data))?;
         fs::File::open(data)?.sync_all()
@@ -116,6 +130,15 @@ mod tests {
     }
 
     #[test]
+    fn a_raised_version_survives_the_next_start() {
+        let dir = tempfile::tempdir().expect("a directory");
+        check(dir.path(), &[]).expect("first start");
+        raise(dir.path()).expect("raised");
+        check(dir.path(), &[]).expect("second start");
+        assert_eq!(read(dir.path()).expect("readable"), Some(2));
+    }
+
+    #[test]
     fn older_directories_open_and_newer_ones_are_refused_by_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let data = dir.path();
@@ -123,11 +146,11 @@ mod tests {
         check(data, &[]).expect("it is written");
         check(data, &[]).expect("and read");
         assert_eq!(read(data).expect("it reads"), Some(1));
-        for newer in [2, 77, u32::MAX] {
+        for newer in [3, 77, u32::MAX] {
             fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
             let why = check(data, &[]).expect_err("newer").to_string();
             let said =
-                format!("format specifies format {newer}, but this version of Prism reads up to 1");
+                format!("format specifies format {newer}, but this version of Prism reads up to 2");
             assert!(why.contains(&said), "{why}");
         }
         for bad in [

@@ -27,6 +27,7 @@ pub(crate) async fn lead(
     store_backend: StoreBackend,
     first: Option<(Control, Leader)>,
     seat: watch::Sender<LeaderState>,
+    server_id: prism_types::NodeId,
     node_lease: prism_types::Millis,
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
@@ -40,8 +41,13 @@ pub(crate) async fn lead(
                 None => return Ok(()),
             },
         };
-        seat.send_replace(LeaderState::Here(control));
-        let ended = leader.with_node_lease(node_lease).run(stop.clone()).await;
+        let mut leader = leader.with_node_lease(node_lease).with_server_id(server_id);
+        // Requests must not see the data format from before the first round.
+        let mut ended = leader.initialise().await;
+        if ended.is_ok() {
+            seat.send_replace(LeaderState::Here(control));
+            ended = leader.run(stop.clone()).await;
+        }
         if let Err(why) = &ended {
             // Before it is seen that nobody leads: whoever asks is told why.
             store_backend.lost(why);

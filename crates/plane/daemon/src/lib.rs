@@ -14,6 +14,7 @@ mod embed;
 mod error;
 mod forget;
 mod format;
+mod format_upgrade;
 mod gossip;
 mod host_files;
 mod identity;

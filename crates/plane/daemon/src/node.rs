@@ -31,8 +31,8 @@ use crate::members::{self, Opening};
 use crate::peer_dialer::PeerDialer;
 use crate::store_backend::{self, StoreBackend};
 use crate::{
-    bootstrap, disk, forget, format, gossip, identity, leadership, open_files, retention,
-    saved_addresses, session,
+    bootstrap, disk, forget, format, format_upgrade, gossip, identity, leadership, open_files,
+    retention, saved_addresses, session,
 };
 
 /// How long the parts of a node may take to stop.
@@ -231,9 +231,10 @@ fn look_after_members(
         (seats.clone(), peer_dialer.clone()),
         stop.clone(),
     );
+    let mark = format_upgrade::mark_directory(config.data_dir.clone(), store.store(), stop.clone());
     parts
         .serving
-        .extend([tokio::spawn(forget), tokio::spawn(room)]);
+        .extend([tokio::spawn(forget), tokio::spawn(room), tokio::spawn(mark)]);
     Ok(())
 }
 
@@ -319,11 +320,12 @@ async fn lead(
     let leading = tokio::spawn(async move {
         let _vital = Vital("the leader");
         tokio::select! {
-            ended = leadership::lead(store, first, seat, node_lease, stop) => ended,
+            ended = leadership::lead(store, first, seat, own, node_lease, stop) => ended,
             taken_out = outcast => Err(taken_out),
         }
     });
     tokio::spawn(session::hold_lease_until_session(seats.clone(), own));
+    format_upgrade::await_first_round(&seats).await;
     let mut serving = vec![tend];
     // `prismctl run` bounds what its runs leave by itself.
     if !config.is_brief {

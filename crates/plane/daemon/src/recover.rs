@@ -214,7 +214,7 @@ impl Survivor {
                 }
             };
             let mut batch = Batch::new();
-            for (key, value) in encode_batch(&decided.changes) {
+            for (key, value) in encode_batch(&decided.changes, self.state.data_format()) {
                 match value {
                     Some(value) => batch.puts.push((key.into(), value.into())),
                     None => batch.deletes.push(key.into()),

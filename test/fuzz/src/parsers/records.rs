@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_protocol::{AssignedTask, JobBundle, ToControl, ToWorker};
 use prism_spec::{WireKind, parse_sandbox_wire, parse_wire};
-use prism_state::{Command, Role, State, Submission, decide, decode_event, decode_results};
+use prism_state::{Command, DataFormat, Role, State, Submission, decide, decode_event, decode_results};
 use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
 use prism_types::{JobId, SandboxId, TaskRef, TimeMs, TokenId};
 
@@ -64,6 +64,12 @@ fn messages() -> Vec<Vec<u8>> {
 
 /// Keys and values as the store gives them back, one after the other with their lengths.
 fn committed() -> Vec<Vec<u8>> {
+    [DataFormat::Legacy, DataFormat::Named]
+        .map(committed_in)
+        .concat()
+}
+
+fn committed_in(format: DataFormat) -> Vec<Vec<u8>> {
     let mut commands = vec![Command::CreateToken {
         id: TokenId::new(1, 1),
         name: "t".to_owned(),
@@ -90,7 +96,7 @@ fn committed() -> Vec<Vec<u8>> {
     for command in commands {
         if let Ok(changes) = decide(&state, &command, TimeMs(9)) {
             state.apply(&changes.changes);
-            let items = changes.changes.iter().flat_map(|c| c.encode());
+            let items = changes.changes.iter().flat_map(|c| c.encode(format));
             all.extend(items.filter_map(|(key, value)| Some((key, value?))));
         }
     }

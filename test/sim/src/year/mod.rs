@@ -124,7 +124,7 @@ impl Year {
     fn commit(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let decided = decide(&self.state, command, self.now())?;
         self.state.apply(&decided.changes);
-        for (key, value) in encode_batch(&decided.changes) {
+        for (key, value) in encode_batch(&decided.changes, self.state.data_format()) {
             match value {
                 Some(value) => self.store.insert(key, value),
                 None => self.store.remove(&key),

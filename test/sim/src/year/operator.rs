@@ -113,6 +113,7 @@ impl Year {
             token: None,
             joined: self.now(),
         };
+        self.must(&Command::UpgradeFormat)?;
         self.must(&Command::Init { cluster: id.0 })?;
         self.must(&Command::Found { member, address })
     }
@@ -171,6 +172,7 @@ impl Year {
             key: [1; 32],
             address: [10, 0, 0, 1].into(),
             server,
+            data_format: prism_state::DataFormat::Named,
         };
         let has_joined =
             self.ask(&Command::CreateJoinToken(record)) && self.ask(&Command::Join(join));

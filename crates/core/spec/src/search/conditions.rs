@@ -9,6 +9,7 @@ use crate::values::{Values, get, values};
 
 /// When a parameter is searched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Condition {
     /// The parameter.
     pub parameter: String,

@@ -12,6 +12,7 @@ use crate::values::{Values, values};
 
 /// Its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Hyperband {
     /// The parameter that tells a beam how much it may use, such as `epochs`.
     pub resource: String,

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// Such a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Plan {
     /// How points are taken.
     pub method: Method,

@@ -18,6 +18,7 @@ const MOVE: f64 = 0.15;
 
 /// Its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Population {
     /// Members.
     pub size: u32,

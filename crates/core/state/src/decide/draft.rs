@@ -8,7 +8,7 @@ use prism_types::{JobId, Name, NodeId, NodeNo, Outcome, Reason, Rejection, Resou
 
 use super::job_draft::JobDraft;
 use super::settle;
-use crate::codec::pack_renewed;
+use crate::codec::encode_event;
 use crate::{
     AUDIT_PREFIX, Action, Audit, Change, Changes, Command, EventRecord, Job, Node, Origin, Reply,
     State, Subject, Usage, audit_digest,
@@ -241,7 +241,7 @@ impl<'a> Draft<'a> {
         };
         event.seq = self.meta.events_next;
         self.meta.events_next += 1;
-        self.meta.audit_head = audit_digest(&pack_renewed(&event));
+        self.meta.audit_head = audit_digest(&encode_event(&event, self.meta.data_format));
         changes.push(Change::Event(event));
     }
 

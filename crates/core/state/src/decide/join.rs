@@ -178,6 +178,7 @@ pub(super) fn move_server(
 
 pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
     let token = allowed(d, join)?;
+    super::data_format::check_join(d.state, join)?;
     if let Some(why) = d.state.denied.get(&DenyTarget::Node(join.node)) {
         return Err(forbidden(format!(
             "node {} is blocked: {}; unblock it with prismctl ca allow",

@@ -4,6 +4,7 @@
 mod assign;
 mod best_of;
 mod clock;
+mod data_format;
 mod diverged;
 mod draft;
 mod drain;
@@ -103,6 +104,7 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
             d.changes.extend(d.state.stray_owners());
             Ok(single::take_over(d))
         }
+        Command::UpgradeFormat => Ok(data_format::upgrade(d)),
         Command::StepClock { by } => Ok(clock::step(d, *by)),
         Command::LabelNode { id, set, remove } => labels::change(d, *id, set, remove),
         Command::ForgetGone { after } => forget::long_gone(d, *after),

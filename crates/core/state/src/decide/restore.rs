@@ -144,6 +144,10 @@ pub fn restore(
         retried: 0,
         ended: 0,
     };
+    // An older backup must not undo this cluster's upgrade.
+    if own.data_format() == crate::DataFormat::Named {
+        work.take(vec![Change::FormatUpgraded]);
+    }
     work.events(events, own);
     work.take(work.state.skip_event_numbers());
     work.leave_nodes(of);
@@ -184,7 +188,8 @@ impl Work {
             let events = matches!(change, Change::Event(_) | Change::EventsRemoved(..));
             events || matches!(change, Change::Results { .. })
         });
-        self.written.extend(beside.flat_map(Change::encode));
+        let format = self.state.data_format();
+        self.written.extend(beside.flat_map(|c| c.encode(format)));
     }
 
     /// Whatever ran is given up, and the nodes are none any more.

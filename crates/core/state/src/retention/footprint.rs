@@ -76,7 +76,8 @@ fn stored_size(value: &impl Serialize) -> u64 {
     1 + postcard::experimental::serialized_size(value).unwrap_or(0) as u64
 }
 
-/// It is in the store, and once more in the state.
+/// A spec is held in the store and again in the state. The estimate ignores the data format, so an
+/// upgrade neither unbalances the sums nor pushes a namespace over its retention limit.
 fn size_of_spec(spec: &JobSpec) -> u64 {
     EACH_JOB + 2 * stored_size(spec)
 }

@@ -45,7 +45,7 @@ impl World {
         let decided = propose(&self.state, proposal, self.now)?;
         self.state.set_time(self.now);
         self.state.apply(&decided.changes);
-        for (key, value) in encode_batch(&decided.changes) {
+        for (key, value) in encode_batch(&decided.changes, self.state.data_format()) {
             match value {
                 Some(value) => self.store.insert(key, value),
                 None => self.store.remove(&key),
@@ -197,6 +197,12 @@ impl World {
         let reloaded = self.reloaded();
         assert_eq!(reloaded.encode(), self.state.encode());
         assert!(reloaded == self.state, "the indexes differ after a reload");
+        if reloaded.data_format() == DataFormat::Legacy {
+            let mut upgraded = reloaded;
+            upgraded.apply(&[Change::FormatUpgraded]);
+            let named = State::load(upgraded.entries()).unwrap();
+            assert!(named == upgraded, "the named encoding loses data");
+        }
     }
 
     pub fn events(&self) -> Vec<EventRecord> {

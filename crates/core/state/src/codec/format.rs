@@ -1,0 +1,54 @@
+//! Chooses between the named and the legacy encoding of a record.
+
+use prism_types::named;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Corrupt, corrupt};
+
+/// The version byte of every named record. Legacy versions count up from 1.
+const NAMED_VERSION: u8 = 128;
+
+/// The encoding in which a cluster writes records. Readers accept both, so a store may mix them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataFormat {
+    /// The released postcard layouts, which omit [`named::only`] fields.
+    #[default]
+    Legacy,
+    /// The encoding of [`prism_types::named`].
+    Named,
+}
+
+impl DataFormat {
+    /// The newest format that a node reads, given the `data_format` number in its facts.
+    pub fn from_reported(number: u32) -> Self {
+        match number {
+            0..3 => Self::Legacy,
+            3.. => Self::Named,
+        }
+    }
+
+    /// Encodes a record, including its version byte.
+    pub(super) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
+        match self {
+            Self::Legacy => legacy(record),
+            Self::Named => named::append(record, vec![NAMED_VERSION])
+                .expect("records contain only types that MessagePack supports"),
+        }
+    }
+}
+
+type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, Corrupt>;
+
+/// Decodes a record in either format.
+pub(crate) fn decode<T: DeserializeOwned>(
+    key: &[u8],
+    value: &[u8],
+    legacy: LegacyReader<T>,
+) -> Result<T, Corrupt> {
+    match value.split_first() {
+        Some((&NAMED_VERSION, body)) => named::decode(body).map_err(|e| corrupt(key, e)),
+        _ => legacy(key, value),
+    }
+}

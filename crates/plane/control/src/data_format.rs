@@ -1,0 +1,31 @@
+//! Decides when the cluster can switch to the named data format.
+
+use prism_state::{DataFormat, State};
+use prism_types::{NodeId, NodeState};
+
+use crate::Leader;
+
+impl Leader {
+    /// Whether the cluster still writes the legacy format although every server reads the named one.
+    ///
+    /// On both Raft and etcd, a server gets its record before it can join the cluster. A cluster
+    /// without server records has never listened for members and consists of this server alone.
+    pub(crate) fn can_upgrade_format(&self, state: &State) -> bool {
+        let is_ready = |id| Some(id) == self.server_id || self.reads_named_format(state, id);
+        state.data_format() == DataFormat::Legacy && state.servers().all(|s| is_ready(s.id))
+    }
+
+    /// Every server runs a worker. Only its live session counts: stored facts may predate a
+    /// downgrade, and so may a session that has missed its heartbeats.
+    fn reads_named_format(&self, state: &State, id: NodeId) -> bool {
+        let reported = self
+            .control
+            .sessions()
+            .get(&id)
+            .map(|s| s.live.facts.data_format);
+        reported.map(DataFormat::from_reported) == Some(DataFormat::Named)
+            && state
+                .node(id)
+                .is_some_and(|node| node.record().state == NodeState::Healthy)
+    }
+}

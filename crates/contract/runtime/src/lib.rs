@@ -10,6 +10,7 @@ pub mod sealed;
 mod volume;
 
 pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, PULLED, Saved};
+pub use prism_types::BootMs;
 pub use readers::{first_wanted, readers_file, readers_text};
 pub use volume::Volume;
 
@@ -102,20 +103,6 @@ pub struct Program {
     pub stdin: bool,
     /// Rows and columns of the terminal to allocate, if any. A terminal merges stderr into stdout.
     pub tty: Option<(u16, u16)>,
-}
-
-/// A `CLOCK_BOOTTIME` timestamp in milliseconds. This clock is monotonic and includes time in
-/// suspend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BootMs(pub u64);
-
-impl BootMs {
-    /// Converts a clock reading in seconds and nanoseconds.
-    pub fn of(seconds: i64, nanos: i64) -> Self {
-        let seconds = u64::try_from(seconds).unwrap_or_default();
-        let millis = u64::try_from(nanos / 1_000_000).unwrap_or_default();
-        Self(seconds * 1_000 + millis)
-    }
 }
 
 /// A request to start a task or a sandbox. A sandbox has no main program and runs until stopped.

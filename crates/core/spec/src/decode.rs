@@ -3,7 +3,9 @@
 mod attachments;
 mod common;
 mod files;
+mod health;
 mod job;
+mod kind;
 mod project;
 mod sandbox;
 mod search;
@@ -11,6 +13,7 @@ mod space;
 mod spaced;
 mod sweep;
 mod volumes;
+mod workload;
 
 use prism_types::nearest;
 
@@ -18,6 +21,8 @@ use crate::cursor::Cursor;
 use crate::draft::Draft;
 use crate::error::{SpecError, quoted};
 use crate::sandbox::SandboxSpec;
+
+pub(crate) use workload::workload;
 
 /// What a document turned out to be.
 pub(crate) enum Decoded {
@@ -32,12 +37,13 @@ const NOUNS: [&str; 3] = ["job", "sweep", "sandbox"];
 pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
     let entries = top.entries("a table with a top-level job:, sweep: or sandbox: key")?;
     let has = |key: &str| entries.iter().any(|e| e.key == key);
-    for later in ["workload", "agent"] {
-        if has(later) {
-            return Err(top.error(format!(
-                "{later}: is not supported in this version; use job:, sweep: or sandbox:"
-            )));
-        }
+    if has("workload") {
+        return Err(top.error("this is a workload file; apply it with `prismctl workload apply`"));
+    }
+    if has("agent") {
+        return Err(
+            top.error("agent: is not supported in this version; use job:, sweep: or sandbox:")
+        );
     }
     match NOUNS.map(has) {
         [true, false, false] => job::job(top).map(Decoded::Job),

@@ -27,6 +27,19 @@ pub enum Document {
 /// # Errors
 /// When it cannot be read as its language, is too large or too deep, or breaks the schema; with line, column and field.
 pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
+    Ok(match with_file(name, bytes, decode::document)? {
+        Decoded::Job(draft) => Document::Job(draft),
+        Decoded::Sweep(draft) => Document::Sweep(draft),
+        Decoded::Sandbox(spec) => Document::Sandbox(spec),
+    })
+}
+
+/// Parses a file into a document tree and decodes the tree with `read`.
+pub(crate) fn with_file<T>(
+    name: &str,
+    bytes: &[u8],
+    read: impl FnOnce(&Cursor<'_>) -> Result<T, SpecError>,
+) -> Result<T, SpecError> {
     if bytes.len() > limits::DOCUMENT_MAX {
         let most = limits::DOCUMENT_MAX >> 20;
         let message = format!(
@@ -43,11 +56,7 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     let text = tree::text_of(name, bytes)?;
     let language = Language::of(name, text);
     let node = tree::read(name, text, language, limits::FILE_VALUES_MAX)?;
-    Ok(match decode::document(&Cursor::root(name, false, &node))? {
-        Decoded::Job(draft) => Document::Job(draft),
-        Decoded::Sweep(draft) => Document::Sweep(draft),
-        Decoded::Sandbox(spec) => Document::Sandbox(spec),
-    })
+    read(&Cursor::root(name, false, &node))
 }
 
 impl Document {

@@ -1,4 +1,4 @@
-//! Parses and validates job, sweep and sandbox specs, and expands them into tasks. The crate does no I/O: the CLI
+//! Parses and validates job, sweep, sandbox and workload specs, and expands them into tasks. The crate does no I/O: the CLI
 //! passes in spec files, and the gateway passes in request bodies.
 
 #![forbid(unsafe_code)]
@@ -15,6 +15,7 @@ mod error;
 mod expand;
 mod forms;
 mod group;
+mod instance;
 mod job;
 pub mod limits;
 mod lines;
@@ -37,6 +38,7 @@ mod sweep;
 mod tree;
 mod values;
 mod wire;
+mod workload;
 
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
@@ -49,6 +51,10 @@ pub use expand::{
     InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json, working_directory,
 };
 pub use group::{GroupHistory, GroupMember};
+pub use instance::{
+    ContainerSpec, CustomSpec, HealthCheck, HealthProbe, InstanceOrder, InstanceSpec, KindSpec,
+    ProcessSpec, RestartMode, RestartPolicy,
+};
 pub use job::{
     ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,
 };
@@ -78,3 +84,4 @@ pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };
 pub use wire::{WireKind, parse_sandbox_wire, parse_wire, sandbox_to_wire};
+pub use workload::{WorkloadSpec, parse_workload_file, parse_workload_request};

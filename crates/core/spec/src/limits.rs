@@ -87,3 +87,5 @@ pub const ATTACHED_MAX: usize = 256;
 pub const SECRET_MAX: usize = 64 << 10;
 /// Most seeds of `repeat`.
 pub const REPEAT_MAX: u32 = 1_000;
+/// Most replicas of a workload.
+pub const REPLICAS_MAX: u32 = 1_000;

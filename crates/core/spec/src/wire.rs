@@ -49,7 +49,7 @@ pub fn parse_sandbox_wire(body: &[u8]) -> Result<SandboxSpec, SpecError> {
     with_body(body, decode::sandbox)
 }
 
-fn with_body<T>(
+pub(crate) fn with_body<T>(
     body: &[u8],
     read: impl FnOnce(&Cursor<'_>) -> Result<T, SpecError>,
 ) -> Result<T, SpecError> {
@@ -230,7 +230,7 @@ fn said<T: Default + PartialEq>(value: &T) -> Option<&T> {
     Some(value).filter(|value| !prism_types::is_default(*value))
 }
 
-fn attachments(
+pub(crate) fn attachments(
     attached: &crate::Attachments,
     paths: &[crate::VolumeSpec],
     body: &mut Map<String, Value>,

@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod hostile_files;
+mod instances;
 mod large;
 mod properties;
 mod requests;
 mod shell_lines;
 mod sweeps;
+mod workloads;

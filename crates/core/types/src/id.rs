@@ -136,6 +136,10 @@ typed_id!(
     SandboxId
 );
 typed_id!(
+    /// A workload.
+    WorkloadId
+);
+typed_id!(
     /// An API token (its public half; the secret is never stored).
     TokenId
 );

@@ -12,6 +12,7 @@ mod fault;
 mod grace;
 mod id;
 mod inside;
+mod instance;
 mod keyed;
 mod lease;
 mod legacy_decode;
@@ -37,9 +38,11 @@ pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
 pub use id::{
-    Fence, Id, IdError, JobId, NodeId, NodeNo, RunId, SandboxId, TaskRef, TokenId, fence_of,
+    Fence, Id, IdError, JobId, NodeId, NodeNo, RunId, SandboxId, TaskRef, TokenId, WorkloadId,
+    fence_of,
 };
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
+pub use instance::{DesiredState, Health, InstancePhase, InstanceStatus};
 pub use keyed::{Detached, Keyed, is_default};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
 pub use legacy_decode::without_last;
@@ -54,7 +57,7 @@ pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
 pub use states::{JobState, NodeState, SandboxState, TaskState};
-pub use time::{Millis, TimeMs, parse_duration};
+pub use time::{BootMs, Millis, TimeMs, parse_duration};
 
 /// The newest format of stored cluster data that this build reads.
 pub const DATA_FORMAT: u32 = 3;

@@ -18,6 +18,26 @@ pub struct TimeMs(pub u64);
 #[serde(transparent)]
 pub struct Millis(pub u64);
 
+/// A `CLOCK_BOOTTIME` timestamp in milliseconds. This clock is monotonic and includes time in
+/// suspend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BootMs(pub u64);
+
+impl BootMs {
+    /// Converts a clock reading in seconds and nanoseconds.
+    pub fn of(seconds: i64, nanos: i64) -> Self {
+        let seconds = u64::try_from(seconds).unwrap_or_default();
+        let millis = u64::try_from(nanos / 1_000_000).unwrap_or_default();
+        Self(seconds * 1_000 + millis)
+    }
+
+    /// The time `delay` later.
+    #[must_use]
+    pub fn after(self, delay: Millis) -> Self {
+        Self(self.0.saturating_add(delay.0))
+    }
+}
+
 impl TimeMs {
     /// What this moment is called once the clock was set forward by so many milliseconds, or back.
     #[must_use]

@@ -159,7 +159,7 @@ fn isolation(top: &Cursor<'_>) -> Result<IsolationSpec, SpecError> {
     }
 }
 
-fn grace(top: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
+pub(super) fn grace(top: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
     let Some(c) = top.get("grace") else {
         return Ok(None);
     };

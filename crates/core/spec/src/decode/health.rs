@@ -1,0 +1,86 @@
+//! Decodes a workload's `health`.
+
+use prism_types::Millis;
+
+use super::files;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{HealthCheck, HealthProbe, limits};
+
+const FIELDS: &[&str] = &[
+    "http",
+    "tcp",
+    "command",
+    "port",
+    "interval",
+    "timeout",
+    "retries",
+    "start_period",
+];
+
+/// Shortest interval and timeout.
+const PERIOD_MIN: Millis = Millis(10);
+const RETRIES_MAX: u32 = 1_000;
+
+pub(super) fn check(table: &Cursor<'_>) -> Result<HealthCheck, SpecError> {
+    table.only("a table with http, tcp or command", FIELDS)?;
+    let mut check = HealthCheck::new(probe(table)?);
+    if let Some(c) = table.get("interval") {
+        check.interval = period(&c)?;
+    }
+    if let Some(c) = table.get("timeout") {
+        check.timeout = period(&c)?;
+    }
+    if let Some(c) = table.get("retries") {
+        check.retries = c.count(1, RETRIES_MAX)?;
+    }
+    if let Some(c) = table.get("start_period") {
+        check.start_period = c.duration()?;
+    }
+    Ok(check)
+}
+
+/// `{http: PATH, port}`, `{tcp: PORT}`, `{tcp: true, port}` or `{command}`.
+fn probe(table: &Cursor<'_>) -> Result<HealthProbe, SpecError> {
+    match (table.get("http"), table.get("tcp"), table.get("command")) {
+        (Some(c), None, None) => Ok(HealthProbe::Http {
+            path: http_path(&c)?,
+            port: port(&table.need("port")?)?,
+        }),
+        (None, Some(c), None) if c.is_true() => Ok(HealthProbe::Tcp {
+            port: port(&table.need("port")?)?,
+        }),
+        (None, Some(c), None) => match (port(&c)?, table.get("port")) {
+            (_, Some(extra)) => Err(extra.error("`tcp` already sets the port; remove `port`")),
+            (port, None) => Ok(HealthProbe::Tcp { port }),
+        },
+        (None, None, Some(c)) => match table.get("port") {
+            Some(extra) => Err(extra.error("a command check has no port; remove `port`")),
+            None => files::command(&c).map(HealthProbe::Command),
+        },
+        _ => Err(table.error("expected exactly one of http, tcp and command")),
+    }
+}
+
+/// The path goes into a request line, so it cannot contain spaces or line breaks.
+fn http_path(c: &Cursor<'_>) -> Result<String, SpecError> {
+    const PATH: &str = "a URL path such as /healthz";
+    let path = c.text(PATH, limits::PATH_MAX)?;
+    if !path.starts_with('/') || !path.bytes().all(|b| b.is_ascii_graphic()) {
+        return Err(c.error(format!("expected {PATH}, found {}", quoted(path))));
+    }
+    Ok(path.to_owned())
+}
+
+fn port(c: &Cursor<'_>) -> Result<u16, SpecError> {
+    let port = c.count(1, u16::MAX.into())?;
+    Ok(u16::try_from(port).expect("the range was checked"))
+}
+
+fn period(c: &Cursor<'_>) -> Result<Millis, SpecError> {
+    let period = c.duration()?;
+    if period < PERIOD_MIN {
+        return Err(c.error(format!("must be at least {PERIOD_MIN}")));
+    }
+    Ok(period)
+}

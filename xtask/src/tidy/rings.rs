@@ -20,6 +20,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-diagnostics", &["prism-types"]),
     ("prism-spec", &["prism-types"]),
     ("prism-state", &["prism-types", "prism-spec"]),
+    ("prism-lifecycle", &["prism-types", "prism-spec"]),
     (
         "prism-scheduler",
         &["prism-types", "prism-spec", "prism-state"],

@@ -1,0 +1,104 @@
+//! Schedules the health probes of one run and counts their failures.
+
+use prism_spec::HealthCheck;
+use prism_types::{BootMs, Health, Millis};
+
+use crate::{Effect, SavedInstance};
+
+/// Until a probe passes, delays double from the first value to the second, so that a rollout does
+/// not wait for a whole interval.
+const FIRST_STARTUP_DELAY: Millis = Millis(50);
+const MAX_STARTUP_DELAY: Millis = Millis(1_000);
+
+const MAX_DETAIL_CHARS: usize = 300;
+
+#[derive(Debug)]
+pub(crate) struct HealthMonitor {
+    check: HealthCheck,
+    /// When the next probe starts, or the probe in flight times out.
+    pub(crate) due: BootMs,
+    /// Token of the probe in flight: the time at which it started.
+    in_flight: Option<u64>,
+    startup_delay: Millis,
+    /// Earlier failures are not counted. At most one counts per interval, so that startup probes
+    /// do not use up the retries.
+    count_from: BootMs,
+    failures: u32,
+}
+
+impl HealthMonitor {
+    /// Monitors a run that started `age` ago.
+    pub(crate) fn new(check: HealthCheck, age: Millis, now: BootMs) -> Self {
+        let start_period = Millis(check.start_period.0.saturating_sub(age.0));
+        Self {
+            due: now.after(FIRST_STARTUP_DELAY),
+            in_flight: None,
+            startup_delay: FIRST_STARTUP_DELAY,
+            count_from: now.after(start_period.max(check.interval)),
+            failures: 0,
+            check,
+        }
+    }
+
+    /// Starts a probe that is due, or fails one that has timed out.
+    pub(crate) fn poll(&mut self, record: &mut SavedInstance, now: BootMs) -> Option<Effect> {
+        if now < self.due {
+            return None;
+        }
+        let timeout = self.check.timeout;
+        if let Some(token) = self.in_flight {
+            let error = format!("timed out after {timeout}");
+            self.on_result(record, token, Err(error), now);
+            return None;
+        }
+        self.in_flight = Some(now.0);
+        self.due = now.after(timeout);
+        Some(Effect::Probe {
+            id: record.id,
+            token: now.0,
+            probe: self.check.probe.clone(),
+            timeout,
+        })
+    }
+
+    pub(crate) fn on_result(
+        &mut self,
+        record: &mut SavedInstance,
+        token: u64,
+        result: Result<(), String>,
+        now: BootMs,
+    ) {
+        if self.in_flight != Some(token) {
+            return;
+        }
+        self.in_flight = None;
+        match result {
+            Ok(()) => {
+                self.failures = 0;
+                record.health = Health::Healthy;
+                record.health_detail.clear();
+            }
+            Err(error) => self.on_failure(record, &error, now),
+        }
+        self.startup_delay = Millis(self.startup_delay.0 * 2).min(MAX_STARTUP_DELAY);
+        self.due = now.after(match record.health {
+            Health::Starting => self.startup_delay.min(self.check.interval),
+            _ => self.check.interval,
+        });
+    }
+
+    fn on_failure(&mut self, record: &mut SavedInstance, error: &str, now: BootMs) {
+        let counts = now >= self.count_from;
+        // Each change of the detail costs a journal write and a report.
+        if counts || record.health_detail.is_empty() {
+            record.health_detail = error.chars().take(MAX_DETAIL_CHARS).collect();
+        }
+        if counts {
+            self.failures += 1;
+            self.count_from = now.after(self.check.interval);
+            if self.failures >= self.check.retries {
+                record.health = Health::Unhealthy;
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Inputs of the instance manager.
+
+use std::collections::BTreeSet;
+
+use prism_spec::{ImageRef, InstanceOrder};
+use prism_types::{BootMs, RunReport, SandboxId, TimeMs};
+
+/// The current time on both of a node's clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeTime {
+    /// The monotonic clock, for timers.
+    pub boot: BootMs,
+    /// The wall clock, for reports and saved records.
+    pub wall: TimeMs,
+}
+
+/// The state of a run according to its driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ObservedRun {
+    /// The run has started.
+    Running {
+        /// Start time.
+        since: TimeMs,
+    },
+    /// The run has finished or failed to start.
+    Exited(RunReport),
+}
+
+impl ObservedRun {
+    pub(crate) fn started(&self) -> TimeMs {
+        match self {
+            Self::Running { since } => *since,
+            Self::Exited(report) => report.started,
+        }
+    }
+}
+
+/// An event that the instance manager reacts to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// An order from the leader.
+    Order(InstanceOrder),
+    /// A session begins. Its first order for each instance is accepted whatever its generation.
+    SessionOpened,
+    /// Completes the handshake: the leader's desired list, or the greeting's holdings minus the
+    /// leader's unwanted list. All other instances are stopped and keep their files.
+    Wanted(BTreeSet<SandboxId>),
+    /// The instances outside the wanted list that the cluster has a record of.
+    Kept(Vec<SandboxId>),
+    /// The session has ended.
+    SessionClosed,
+    /// The retention time of an instance marked as unknown has passed. Deletes the instance if it
+    /// is still unknown.
+    UnknownExpired(SandboxId),
+    /// A `Start` in flight has created the disk and is about to start the run. Optional if there
+    /// is no image to pin.
+    Prepared {
+        /// The instance.
+        id: SandboxId,
+        /// The exact image under the disk, which later starts must use.
+        pinned_image: Option<ImageRef>,
+    },
+    /// The instance's operation in flight has finished.
+    Completed {
+        /// The instance.
+        id: SandboxId,
+        /// The error of a `Start` becomes the detail of a `start_failed` report.
+        result: Result<(), String>,
+    },
+    /// An event from a driver.
+    Observed {
+        /// The instance.
+        id: SandboxId,
+        /// The state of its run.
+        run: ObservedRun,
+    },
+    /// A health probe has finished.
+    Probed {
+        /// The instance.
+        id: SandboxId,
+        /// The token of the `Probe` effect.
+        token: u64,
+        /// The error is shown to users as the health detail.
+        result: Result<(), String>,
+    },
+    /// Fires the timers that are due.
+    Tick,
+}

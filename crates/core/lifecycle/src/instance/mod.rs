@@ -1,0 +1,145 @@
+//! The state machine of one instance. Input handlers only change state; `advance` then derives
+//! the effects from that state.
+
+mod operations;
+mod orders;
+mod recovery;
+mod runs;
+
+use prism_types::{BootMs, DesiredState, InstanceStatus, Millis};
+
+use crate::health::HealthMonitor;
+use crate::manager::SessionState;
+use crate::{Effect, NodeTime, SavedInstance};
+use operations::DriverOperation;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RunState {
+    /// There is no run.
+    Idle,
+    /// A run is starting or running.
+    Active,
+    /// The driver has accepted a stop, and the exit is outstanding.
+    Stopping,
+    /// The run has finished and must be released.
+    Finished,
+}
+
+#[derive(Debug)]
+pub(crate) struct ManagedInstance {
+    pub(crate) record: SavedInstance,
+    /// Whether the current session has sent an order for the instance.
+    pub(crate) ordered: bool,
+    /// The last status sent in the current session.
+    pub(crate) reported: Option<InstanceStatus>,
+    /// When `advance` must run again without any input.
+    pub(crate) wake: Option<BootMs>,
+    /// Set when nothing is left and the manager must drop the instance.
+    pub(crate) destroyed: bool,
+    run: RunState,
+    in_flight: Option<DriverOperation>,
+    /// Consecutive failures of a stop, release or destroy.
+    failed_attempts: u32,
+    /// Earliest time of the next attempt after such a failure.
+    retry_at: BootMs,
+    /// Earliest time of the next start.
+    start_at: BootMs,
+    /// When the current run has lasted long enough to reset the backoff. `None` until it starts.
+    stable_at: Option<BootMs>,
+    monitor: Option<Box<HealthMonitor>>,
+}
+
+impl ManagedInstance {
+    pub(crate) fn new(record: SavedInstance) -> Self {
+        Self {
+            record,
+            ordered: false,
+            reported: None,
+            wake: None,
+            destroyed: false,
+            run: RunState::Idle,
+            in_flight: None,
+            failed_attempts: 0,
+            retry_at: BootMs(0),
+            start_at: BootMs(0),
+            stable_at: None,
+            monitor: None,
+        }
+    }
+
+    /// Appends the effects that are due and sets `wake`. `saved` is the record in the journal.
+    pub(crate) fn advance(
+        &mut self,
+        saved: &SavedInstance,
+        session: SessionState,
+        default_grace: Millis,
+        now: NodeTime,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.drop_unwanted_start();
+        let probe = self.poll_health(now.boot);
+        self.wake = self.monitor.as_ref().map(|monitor| monitor.due);
+        let operation = self.begin_operation(default_grace, now);
+        let report = self.take_report(session);
+        if self.destroyed {
+            effects.push(Effect::Forget(self.record.id));
+        } else if self.record != *saved || matches!(operation, Some(Effect::Start(_))) {
+            effects.push(Effect::Save(self.record.clone()));
+        }
+        effects.extend([report, operation, probe].into_iter().flatten());
+    }
+
+    pub(crate) fn on_probed(&mut self, token: u64, result: Result<(), String>, now: BootMs) {
+        if let Some(monitor) = &mut self.monitor {
+            monitor.on_result(&mut self.record, token, result, now);
+        }
+    }
+
+    fn poll_health(&mut self, now: BootMs) -> Option<Effect> {
+        let probe = self.monitor.as_mut()?.poll(&mut self.record, now);
+        if self.must_stop() {
+            self.monitor = None;
+            return None;
+        }
+        probe
+    }
+
+    fn take_report(&mut self, session: SessionState) -> Option<Effect> {
+        // The leader reassigns GPUs and ports as soon as it learns of an exit, so the report waits
+        // for the first attempt to release them.
+        let releasing =
+            self.run == RunState::Finished || self.in_flight == Some(DriverOperation::Release);
+        let is_stopping = self.record.desired != DesiredState::Running && self.record.is_active();
+        if session == SessionState::Closed
+            || is_stopping
+            || (releasing && self.failed_attempts == 0)
+        {
+            return None;
+        }
+        // The leader could mistake a repeated unversioned exit for the exit of a later start. After
+        // a stop order, absence from the greeting is confirmation enough.
+        let repeat_exit =
+            self.record.generation != 0 && self.record.desired == DesiredState::Running;
+        if session == SessionState::Open && !repeat_exit {
+            self.record.exit_unconfirmed = false;
+        }
+        let status = self.record.status()?;
+        if self.reported.as_ref() == Some(&status) {
+            return None;
+        }
+        self.reported = Some(status.clone());
+        Some(Effect::Report {
+            id: self.record.id,
+            status,
+        })
+    }
+
+    fn has_run(&self) -> bool {
+        matches!(self.run, RunState::Active | RunState::Stopping)
+    }
+
+    fn must_stop(&self) -> bool {
+        let record = &self.record;
+        record.desired != DesiredState::Running || record.run_abandoned || record.is_unhealthy()
+    }
+}

@@ -1,0 +1,60 @@
+//! Applies the leader's orders to an instance.
+
+use prism_spec::InstanceOrder;
+use prism_types::{BootMs, DesiredState, InstancePhase};
+
+use super::ManagedInstance;
+
+impl ManagedInstance {
+    pub(crate) fn on_order(&mut self, order: InstanceOrder) {
+        if order.desired == DesiredState::Running && self.needs_new_start(order.generation) {
+            self.record.run_abandoned = self.has_run();
+            self.record.phase = None;
+            self.record.restarts = 0;
+            self.record.backoff_steps = 0;
+            self.record.exit_unconfirmed = false;
+            self.start_at = BootMs(0);
+            if let Some(spec) = order.spec {
+                self.record.spec = spec;
+            }
+            self.record.reset_health();
+        }
+        self.record.generation = order.generation;
+        self.record.desired = order.desired;
+        self.ordered = true;
+        self.reported = None;
+    }
+
+    /// Whether an order to run asks for a new start, as opposed to repeating the last order.
+    fn needs_new_start(&self, generation: u64) -> bool {
+        match self.record.phase {
+            _ if self.record.desired != DesiredState::Running => true,
+            Some(InstancePhase::Gone) => true,
+            Some(InstancePhase::Exited(_)) => {
+                generation == 0 || generation != self.record.generation
+            }
+            _ => false,
+        }
+    }
+
+    /// The leader does not consider the instance active on this node.
+    pub(crate) fn on_unwanted(&mut self) {
+        self.record.exit_unconfirmed = false;
+        if self.record.desired == DesiredState::Running {
+            self.record.desired = DesiredState::Stopped;
+        }
+    }
+
+    /// Finishes an instance that is waiting for a start but should no longer run.
+    pub(super) fn drop_unwanted_start(&mut self) {
+        if self.record.desired == DesiredState::Running || self.has_run() {
+            return;
+        }
+        self.record.phase = Some(match self.record.phase.take() {
+            Some(InstancePhase::Backoff { last, .. } | InstancePhase::Exited(last)) => {
+                InstancePhase::Exited(last)
+            }
+            _ => InstancePhase::Gone,
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! Handles the start and exit of a run, and applies the restart policy.
+
+use prism_types::{DesiredState, InstancePhase, Millis, RunReport, StopCause, TimeMs};
+
+use super::{ManagedInstance, RunState};
+use crate::backoff::{self, STABLE_RUN};
+use crate::health::HealthMonitor;
+use crate::{NodeTime, ObservedRun};
+
+impl ManagedInstance {
+    pub(crate) fn on_observed(&mut self, run: ObservedRun, now: NodeTime) {
+        let is_replay = self.is_replay(&run);
+        match run {
+            // The driver still remembers a finished run, so release it again.
+            ObservedRun::Exited(report) if !self.has_run() => {
+                self.record.finished_run = Some(report.started);
+                self.run = RunState::Finished;
+            }
+            _ if is_replay => {}
+            ObservedRun::Exited(report) => {
+                self.record.finished_run = Some(report.started);
+                self.finish_run(report, now);
+            }
+            // A start that was reported as failed took effect. Its attachments are already released.
+            ObservedRun::Running { .. } if !self.has_run() => {
+                self.run = RunState::Active;
+                self.record.run_abandoned = true;
+            }
+            ObservedRun::Running { since } => self.on_running(since, Millis(0), now),
+        }
+    }
+
+    pub(super) fn is_replay(&self, run: &ObservedRun) -> bool {
+        self.record.finished_run == Some(run.started())
+    }
+
+    /// The current run has been running for `age`.
+    pub(super) fn on_running(&mut self, since: TimeMs, age: Millis, now: NodeTime) {
+        if self.stable_at.is_some() {
+            return;
+        }
+        self.stable_at = Some(now.boot.after(Millis(STABLE_RUN.0.saturating_sub(age.0))));
+        if self.record.run_abandoned {
+            return;
+        }
+        self.record.has_disk = true;
+        let phase = Some(InstancePhase::Running { since });
+        // An adopted run keeps its health.
+        if self.record.phase != phase {
+            self.record.phase = phase;
+            self.record.reset_health();
+        }
+        let check = self.record.spec.health.clone();
+        self.monitor = check.map(|check| Box::new(HealthMonitor::new(check, age, now.boot)));
+    }
+
+    pub(super) fn finish_run(&mut self, mut report: RunReport, now: NodeTime) {
+        self.run = RunState::Finished;
+        self.monitor = None;
+        self.reset_attempts();
+        let stable_at = self.stable_at.take();
+        if std::mem::take(&mut self.record.run_abandoned) {
+            return;
+        }
+        if report.wall >= STABLE_RUN || stable_at.is_some_and(|at| at <= now.boot) {
+            self.record.backoff_steps = 0;
+        }
+        if self.record.is_unhealthy() {
+            // The run has failed, even if it handled the stop signal and exited cleanly.
+            if matches!(report.cause, StopCause::None | StopCause::Requested) {
+                report.cause = StopCause::Timeout;
+                report.detail = format!("health check failed: {}", self.record.health_detail);
+            }
+        } else {
+            self.record.reset_health();
+        }
+        if self.may_restart(report.failure().is_some()) {
+            self.schedule_restart(report, now);
+        } else {
+            self.record.phase = Some(InstancePhase::Exited(report));
+            self.record.exit_unconfirmed = true;
+        }
+    }
+
+    pub(super) fn may_restart(&self, failed: bool) -> bool {
+        let record = &self.record;
+        record.desired == DesiredState::Running
+            && record.spec.restart.allows_restart(failed, record.restarts)
+    }
+
+    fn schedule_restart(&mut self, last: RunReport, now: NodeTime) {
+        let record = &mut self.record;
+        let delay = backoff::delay(record.backoff_steps);
+        record.backoff_steps = record.backoff_steps.saturating_add(1);
+        record.restarts = record.restarts.saturating_add(1);
+        record.phase = Some(InstancePhase::Backoff {
+            last,
+            retry_at: now.wall.after(delay),
+        });
+        self.start_at = now.boot.after(delay);
+    }
+}

@@ -1,0 +1,133 @@
+//! Routes inputs to instances and keeps their timers.
+
+mod session;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::{BootMs, Millis, SandboxId};
+
+use crate::instance::ManagedInstance;
+use crate::{Effect, Input, NodeTime, ObservedRun, SavedInstance};
+use session::LeaderSession;
+
+pub(crate) use session::SessionState;
+pub use views::ExecAdmission;
+
+/// The lifecycle state of all instances on one node.
+#[derive(Debug)]
+pub struct InstanceManager {
+    instances: BTreeMap<SandboxId, Box<ManagedInstance>>,
+    timers: BTreeSet<(BootMs, SandboxId)>,
+    session: LeaderSession,
+    default_grace: Millis,
+    /// Effects of the current step.
+    effects: Vec<Effect>,
+}
+
+impl InstanceManager {
+    /// A manager without instances. `default_grace` applies to specs that set no grace period.
+    pub fn new(default_grace: Millis) -> Self {
+        Self {
+            instances: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            session: LeaderSession::default(),
+            default_grace,
+            effects: Vec::new(),
+        }
+    }
+
+    /// Rebuilds the manager from one saved record per instance and the runs that the drivers know.
+    pub fn recover(
+        default_grace: Millis,
+        records: impl IntoIterator<Item = SavedInstance>,
+        mut observed: BTreeMap<SandboxId, ObservedRun>,
+        now: NodeTime,
+    ) -> (Self, Vec<Effect>) {
+        let mut manager = Self::new(default_grace);
+        for record in records {
+            let id = record.id;
+            let run = observed.remove(&id);
+            manager.insert(record);
+            manager.update(id, now, |instance| instance.recover(run, now));
+        }
+        let mut effects = std::mem::take(&mut manager.effects);
+        effects.extend(observed.into_keys().map(Effect::RemoveOrphan));
+        (manager, effects)
+    }
+
+    /// Handles one input in O(log n) per affected instance. Only the handshake affects them all.
+    #[must_use]
+    pub fn step(&mut self, input: Input, now: NodeTime) -> Vec<Effect> {
+        match input {
+            Input::Order(order) => self.on_order(order, now),
+            Input::SessionOpened => self.on_session_opened(),
+            Input::Wanted(wanted) => self.on_wanted(&wanted, now),
+            Input::Kept(kept) => self.on_kept(&kept),
+            Input::SessionClosed => self.session = LeaderSession::default(),
+            Input::UnknownExpired(id) => self.on_unknown_expired(id, now),
+            Input::Prepared { id, pinned_image } => {
+                self.update(id, now, |instance| instance.on_prepared(pinned_image));
+            }
+            Input::Completed { id, result } => {
+                self.update(id, now, |instance| instance.on_completed(result, now));
+            }
+            Input::Observed { id, run } => {
+                self.update(id, now, |instance| instance.on_observed(run, now));
+            }
+            Input::Probed { id, token, result } => {
+                self.update(id, now, |instance| {
+                    instance.on_probed(token, result, now.boot)
+                });
+            }
+            Input::Tick => self.on_tick(now),
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    /// When the next [`Input::Tick`] is due. Any step can change this.
+    pub fn next_wake(&self) -> Option<BootMs> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    fn on_tick(&mut self, now: NodeTime) {
+        let due = self.timers.iter().take_while(|(at, _)| *at <= now.boot);
+        let due: Vec<SandboxId> = due.map(|(_, id)| *id).collect();
+        for id in due {
+            self.update(id, now, |_| {});
+        }
+    }
+
+    fn insert(&mut self, record: SavedInstance) {
+        self.instances
+            .insert(record.id, Box::new(ManagedInstance::new(record)));
+    }
+
+    /// Changes an instance, if it exists, and collects the effects that follow.
+    fn update(&mut self, id: SandboxId, now: NodeTime, change: impl FnOnce(&mut ManagedInstance)) {
+        let Some(instance) = self.instances.get_mut(&id) else {
+            return;
+        };
+        let instance: &mut ManagedInstance = instance;
+        if let Some(at) = instance.wake {
+            self.timers.remove(&(at, id));
+        }
+        let saved = instance.record.clone();
+        change(instance);
+        instance.advance(
+            &saved,
+            self.session.state,
+            self.default_grace,
+            now,
+            &mut self.effects,
+        );
+        if instance.destroyed {
+            if instance.ordered {
+                self.session.add_tombstone(id, instance.record.generation);
+            }
+            self.instances.remove(&id);
+        } else if let Some(at) = instance.wake {
+            self.timers.insert((at, id));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Health checks.
+
+use prism_types::Health;
+
+use crate::node::{TestNode, workload};
+
+fn checked(start_period: &str) -> TestNode {
+    let health = format!("health: {{tcp: 80, retries: 2, start_period: {start_period}}}");
+    TestNode::running(workload(&format!("restart: on-failure\n{health}")))
+}
+
+/// Answers the next probe and returns the delay before it.
+fn probe(node: &mut TestNode, passes: bool) -> u64 {
+    let delay = node.wake();
+    node.answer_probe(passes);
+    delay
+}
+
+#[test]
+fn probes_are_frequent_until_one_passes() {
+    let mut node = checked("0s");
+    let delays = [false, false, true, true].map(|passes| probe(&mut node, passes));
+    assert_eq!(delays, [50, 100, 200, 10_000]);
+    assert_eq!(node.reports.last().unwrap().health, Health::Healthy);
+}
+
+#[test]
+fn failures_count_once_per_interval_after_the_start_period() {
+    for (start_period, seconds) in [("0s", 20), ("60s", 70)] {
+        let mut node = checked(start_period);
+        let mut elapsed = 0;
+        while node.status().health == Health::Starting && elapsed < 100_000 {
+            elapsed += probe(&mut node, false);
+        }
+        assert_eq!(elapsed / 1_000, seconds);
+    }
+}
+
+#[test]
+fn a_pass_resets_the_failure_count() {
+    let mut node = checked("0s");
+    for passes in [true, false, true, false] {
+        probe(&mut node, passes);
+    }
+    assert_eq!(node.status().health, Health::Healthy);
+}
+
+#[test]
+fn an_unhealthy_run_restarts_even_if_it_exits_cleanly() {
+    let mut node = checked("0s");
+    for passes in [true, false, false] {
+        probe(&mut node, passes);
+    }
+    let status = node.reports.last().unwrap();
+    assert_eq!(
+        (status.health, &*status.health_detail),
+        (Health::Unhealthy, "refused")
+    );
+    node.settle();
+    node.wake();
+    node.settle();
+    assert!(node.is_running());
+    assert_eq!(
+        (node.status().restarts, node.status().health),
+        (1, Health::Starting)
+    );
+}
+
+#[test]
+fn a_result_after_the_timeout_is_ignored() {
+    let mut node = checked("0s");
+    node.wake();
+    assert_eq!(probe(&mut node, true), 5_000);
+    assert_eq!(node.status().health, Health::Starting);
+    assert_eq!(node.status().health_detail, "timed out after 5s");
+}
+
+#[test]
+fn a_result_for_an_earlier_run_is_ignored() {
+    let mut node = checked("0s");
+    node.wake();
+    let stale = node.probe.unwrap();
+    node.exit(1);
+    node.wait(100);
+    node.settle();
+    node.wake();
+    node.probe = Some(stale);
+    node.answer_probe(true);
+    assert_eq!(node.status().health, Health::Starting);
+}

@@ -1,0 +1,12 @@
+//! Integration tests of `prism-lifecycle`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod events;
+mod health;
+mod node;
+mod orders;
+mod properties;
+mod recovery;
+mod restarts;
+mod sessions;

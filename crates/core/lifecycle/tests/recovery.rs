@@ -1,0 +1,108 @@
+//! Daemon restarts and reboots.
+
+use prism_lifecycle::{Effect, ExecAdmission, SavedInstance};
+use prism_types::DesiredState::{Deleted, Running, Stopped};
+use prism_types::{Health, InstancePhase};
+
+use crate::node::{ID, TestNode, sandbox, workload};
+
+#[test]
+fn an_adopted_run_keeps_its_restarts_and_health() {
+    let mut node = TestNode::running(workload("health: {tcp: 80}"));
+    node.exit(1);
+    node.wait(100);
+    node.settle();
+    node.wake();
+    node.answer_probe(true);
+    node.restart_daemon();
+    assert_eq!(node.in_flight, None);
+    assert_eq!(
+        (node.status().restarts, node.status().health),
+        (1, Health::Healthy)
+    );
+    node.wake();
+    assert!(node.probe.is_some());
+}
+
+#[test]
+fn an_exit_while_the_daemon_was_down_is_in_the_greeting() {
+    let mut node = TestNode::running(sandbox());
+    node.exit_silently(1);
+    node.restart_daemon();
+    assert!(matches!(node.status().phase, InstancePhase::Exited(_)));
+    assert_eq!(node.manager.holdings(), [(ID, Some(node.status()))]);
+}
+
+#[test]
+fn a_backoff_continues_without_counting_the_exit_twice() {
+    let mut node = TestNode::running(workload(""));
+    node.exit(1);
+    node.wait(30);
+    node.restart_daemon();
+    node.settle();
+    assert_eq!(node.wake(), 70);
+    assert_eq!(node.status().restarts, 1);
+}
+
+#[test]
+fn a_workload_returns_after_a_reboot_unless_it_was_stopped() {
+    for desired in [Running, Stopped] {
+        let mut node = TestNode::running(workload(""));
+        node.order(2, desired);
+        node.reboot();
+        node.wait(100);
+        node.settle();
+        assert_eq!(node.is_running(), desired == Running);
+    }
+}
+
+#[test]
+fn a_sandbox_keeps_only_its_files_after_a_reboot() {
+    let mut node = TestNode::running(sandbox());
+    node.reboot();
+    node.settle();
+    assert!(node.manager.holdings().is_empty());
+    assert!(node.journal.unwrap().has_disk);
+}
+
+#[test]
+fn a_repeated_order_redoes_an_interrupted_start() {
+    let mut node = TestNode::new(sandbox());
+    node.order(1, Running);
+    node.restart_daemon();
+    node.connect(&[]);
+    node.order(1, Running);
+    node.succeed();
+    assert!(matches!(node.in_flight, Some(Effect::Start(start)) if start.fresh));
+}
+
+#[test]
+fn an_interrupted_delete_finishes() {
+    let mut node = TestNode::running(sandbox());
+    node.order(2, Deleted);
+    node.restart_daemon();
+    node.settle();
+    assert_eq!((node.journal, node.run), (None, None));
+}
+
+#[test]
+fn a_legacy_record_takes_its_state_from_the_driver() {
+    let record = SavedInstance::from_legacy(ID, &sandbox().to_sandbox().unwrap());
+    for (mut node, expected) in [
+        (TestNode::running(sandbox()), ExecAdmission::Running),
+        (TestNode::new(sandbox()), ExecAdmission::Stopped),
+    ] {
+        node.journal = Some(record.clone());
+        node.restart_daemon();
+        node.settle();
+        assert_eq!(node.manager.admission(ID), expected);
+    }
+}
+
+#[test]
+fn a_run_without_a_record_is_removed() {
+    let mut node = TestNode::running(sandbox());
+    node.journal = None;
+    node.restart_daemon();
+    assert_eq!(node.effects.last(), Some(&Effect::RemoveOrphan(ID)));
+}

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_client::Client;
-use prism_types::SandboxState;
+use prism_types::InstanceState;
 
 use crate::node::small;
 
@@ -38,7 +38,7 @@ pub async fn up(
 
 async fn one(client: &Client) -> Result<String> {
     let view = client.sandboxes().create(&small(), true).await?;
-    let running = view.status == SandboxState::Running;
+    let running = view.status == InstanceState::Running;
     ensure!(
         running,
         "a sandbox is {}: {}",

@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use futures::stream::{StreamExt, iter};
 use prism_api::ExecBody;
 use prism_client::{Client, ExecOutput};
-use prism_types::SandboxState;
+use prism_types::InstanceState;
 use serde_json::{Map, Value, json};
 
 use crate::Scale;
@@ -116,7 +116,7 @@ async fn start_one(client: &Client) -> Result<(Duration, String)> {
     let start = Instant::now();
     let sandbox = client.sandboxes().create(&small(), true).await?;
     ensure!(
-        sandbox.status == SandboxState::Running,
+        sandbox.status == InstanceState::Running,
         "a sandbox is {}: {}",
         sandbox.status,
         sandbox.message.unwrap_or_default()

@@ -1,6 +1,6 @@
 //! API types for sandbox files, snapshots and channels.
 
-use prism_types::{SandboxId, TimeMs};
+use prism_types::{InstanceId, TimeMs};
 
 words! {
     /// An output stream.
@@ -64,7 +64,7 @@ wire! {
         /// Snapshot ID, used to create sandboxes from it.
         pub id: String,
         /// ID of the source sandbox.
-        pub sandbox: SandboxId,
+        pub sandbox: InstanceId,
         /// Size in bytes.
         pub bytes: u64,
         /// Number of entries.

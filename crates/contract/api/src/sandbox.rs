@@ -1,6 +1,6 @@
 //! API types for sandboxes.
 
-use prism_types::{Labels, NodeId, Reason, Resources, SandboxId, SandboxState, TimeMs};
+use prism_types::{InstanceId, InstanceState, Labels, NodeId, Reason, Resources, TimeMs};
 
 wire! {
     /// Request to create a sandbox.
@@ -29,7 +29,7 @@ wire! {
     /// A sandbox.
     pub struct SandboxView {
         /// Unique ID.
-        pub id: SandboxId,
+        pub id: InstanceId,
         /// Sandbox name.
         pub name: Option<String>,
         /// Owning namespace.
@@ -39,7 +39,7 @@ wire! {
         /// ID of the creator's token.
         pub owner_token: Option<prism_types::TokenId>,
         /// Current state.
-        pub status: SandboxState,
+        pub status: InstanceState,
         /// Root file system.
         pub image: String,
         /// Snapshot that the sandbox was created from.

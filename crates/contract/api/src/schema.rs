@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_types::{
-    Bytes, FailureCause, JobId, JobState, Labels, MilliCpu, Name, NodeId, NodeState, Noun, Outcome,
-    Reason, Resources, RunNote, RunNotes, SandboxId, SandboxState, TaskState, TimeMs, TokenId,
-    Verb,
+    Bytes, FailureCause, InstanceId, InstanceState, JobId, JobState, Labels, MilliCpu, Name,
+    NodeId, NodeState, Noun, Outcome, Reason, Resources, RunNote, RunNotes, TaskState, TimeMs,
+    TokenId, Verb,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -214,7 +214,7 @@ macro_rules! ids {
     )+ };
 }
 
-ids!(JobId, NodeId, SandboxId, TokenId);
+ids!(JobId, NodeId, InstanceId, TokenId);
 
 macro_rules! listed {
     ($($ty:ty: $words:expr, $sample:expr;)+) => { $(
@@ -237,7 +237,7 @@ listed! {
     JobState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     TaskState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Completed;
     NodeState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Healthy;
-    SandboxState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
+    InstanceState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     Noun: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Jobs;
     Verb: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Read;
     Reason: Self::ALL.iter().map(|(r, _)| r.as_str()).collect(), Self::Timeout;

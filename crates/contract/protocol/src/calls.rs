@@ -3,7 +3,7 @@
 
 use bytes::Bytes as Blob;
 use prism_spec::ImageRef;
-use prism_types::{Endpoint, Millis, Name, SandboxId};
+use prism_types::{Endpoint, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotInfo;
@@ -43,7 +43,7 @@ pub enum ChannelAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotCall {
     /// Creates a snapshot with an optional name.
-    Take(SandboxId, Option<Name>),
+    Take(InstanceId, Option<Name>),
     /// Lists all snapshots.
     List,
     /// Removes a snapshot by ID.

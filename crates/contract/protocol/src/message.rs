@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes as Blob;
 use prism_spec::{JobSpec, SandboxSpec};
 use prism_types::{
-    Id, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport, SandboxId, TaskRef, TimeMs,
+    Id, InstanceId, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport, TaskRef, TimeMs,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -35,7 +35,7 @@ pub struct Hello {
     /// Tasks that are queued, running, or finished but unacknowledged.
     pub tasks: Vec<(TaskRef, Holding)>,
     /// All sandboxes on the worker.
-    pub sandboxes: Vec<(SandboxId, SandboxStatus)>,
+    pub sandboxes: Vec<(InstanceId, SandboxStatus)>,
 }
 
 impl Hello {
@@ -143,7 +143,7 @@ pub enum ToControl {
     /// A sandbox changed.
     Sandbox {
         /// Sandbox ID.
-        id: SandboxId,
+        id: InstanceId,
         /// New status.
         status: SandboxStatus,
     },
@@ -207,7 +207,7 @@ pub enum ToWorker {
         /// Tasks.
         tasks: Vec<TaskRef>,
         /// Sandboxes.
-        sandboxes: Vec<SandboxId>,
+        sandboxes: Vec<InstanceId>,
     },
     /// A job's spec, sent before its first tasks in each session.
     Job(Box<JobBundle>),
@@ -234,9 +234,9 @@ pub enum ToWorker {
     /// The job has finished, so its files can be deleted.
     JobOver(JobId),
     /// Starts sandboxes.
-    SandboxStart(Vec<(SandboxId, Arc<SandboxSpec>)>),
+    SandboxStart(Vec<(InstanceId, Arc<SandboxSpec>)>),
     /// Removes sandboxes and their files.
-    SandboxStop(Vec<SandboxId>),
+    SandboxStop(Vec<InstanceId>),
     /// Response to [`ToControl::Renew`], sent after the leader has reconfirmed its leadership. The
     /// lease counts from `sent`. Since protocol version 2.
     Renewed {
@@ -251,13 +251,13 @@ pub enum ToWorker {
         /// Tasks.
         tasks: Vec<TaskRef>,
         /// Sandboxes.
-        sandboxes: Vec<SandboxId>,
+        sandboxes: Vec<InstanceId>,
     },
     /// Stops sandboxes and keeps their files. Since protocol version 7.
-    SandboxHalt(Vec<SandboxId>),
+    SandboxHalt(Vec<InstanceId>),
     /// Sent at the start of a session: only these stopped sandboxes keep their files. Since
     /// protocol version 7.
-    SandboxesKept(Vec<SandboxId>),
+    SandboxesKept(Vec<InstanceId>),
     /// The namespace of each job or sandbox. `None` means it no longer exists and its logs can be
     /// deleted. Since protocol version 8.
     LogOwners(Vec<(Id, Option<Name>)>),

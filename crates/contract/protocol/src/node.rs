@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes as Blob;
-use prism_types::{Reason, Rejection, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{InstanceId, Reason, Rejection, RunReport, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall};
@@ -63,7 +63,7 @@ pub enum LogOf {
     /// An attempt of a task.
     Task(TaskRef),
     /// An exec in a sandbox.
-    Exec(SandboxId, String),
+    Exec(InstanceId, String),
 }
 
 /// A chunk of output.
@@ -114,7 +114,7 @@ pub struct SnapshotInfo {
     /// Snapshot ID, used to create sandboxes from it.
     pub id: String,
     /// ID of the source sandbox.
-    pub sandbox: SandboxId,
+    pub sandbox: InstanceId,
     /// Size of the archive in bytes.
     pub bytes: u64,
     /// Number of entries.
@@ -133,22 +133,22 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// start.
     fn exec(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
     /// Returns an exec's status. With `wait`, blocks until the exec finishes or the time passes.
     fn exec_info(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
     /// Lists a sandbox's execs, oldest first.
-    fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>>;
+    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>>;
     /// Writes to standard input; `eof` closes it.
     fn exec_input(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         data: Blob,
         eof: bool,
@@ -156,14 +156,14 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// Sends a signal.
     fn exec_signal(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>>;
     /// Changes the size of the terminal.
     fn exec_resize(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         rows: u16,
         columns: u16,
@@ -182,7 +182,7 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// Reads part of a file.
     fn file_read(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         offset: u64,
         max: usize,
@@ -190,7 +190,7 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// Creates or replaces a file.
     fn file_write(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         data: Blob,
         mode: u32,
@@ -198,26 +198,30 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// Lists a directory sorted by name, or returns a file's own entry.
     fn file_list(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>>;
     /// Returns the metadata of a path.
     fn file_stat(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>>;
     /// Creates a directory and its parents.
-    fn file_mkdir(&self, sandbox: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Removes a file or a directory tree.
-    fn file_remove(&self, sandbox: SandboxId, path: String)
+    fn file_mkdir(&self, sandbox: InstanceId, path: String)
     -> BoxFuture<'_, Result<(), NodeError>>;
+    /// Removes a file or a directory tree.
+    fn file_remove(
+        &self,
+        sandbox: InstanceId,
+        path: String,
+    ) -> BoxFuture<'_, Result<(), NodeError>>;
     /// Saves the file system of a sandbox.
-    fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>>;
+    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>>;
     /// Lists the snapshots of one sandbox, or all snapshots.
     fn snapshots(
         &self,
-        sandbox: Option<SandboxId>,
+        sandbox: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>>;
     /// Loads an image from an archive or layout directory on the node and returns its name.
     fn image_load(
@@ -230,7 +234,7 @@ pub trait NodeRpc: Send + Sync + 'static {
     /// Opens, uses or closes a channel into a sandbox.
     fn channel(
         &self,
-        _sandbox: SandboxId,
+        _sandbox: InstanceId,
         _call: ChannelCall,
     ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
         Box::pin(async { Err(too_old()) })
@@ -243,7 +247,7 @@ pub trait NodeRpc: Send + Sync + 'static {
         Box::pin(async { Err(too_old()) })
     }
     /// Whether a sandbox is stopped. Fails with `not_found` if its files are not on this node.
-    fn is_stopped(&self, _sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+    fn is_stopped(&self, _sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
     /// Handles a call for content, outputs, images, volumes or keys.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use prism_types::{JobId, SandboxId, TaskRef};
+use prism_types::{InstanceId, JobId, TaskRef};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -35,7 +35,7 @@ pub enum Item {
     /// A task.
     Task(TaskRef, Phase),
     /// A sandbox.
-    Sandbox(SandboxId, Phase),
+    Sandbox(InstanceId, Phase),
     /// A job whose spec and files the worker has, with its number of concurrency slots.
     Job(JobId, u32),
 }
@@ -81,7 +81,7 @@ pub struct Holdings {
     /// Tasks that are queued, running, or finished but unacknowledged.
     pub tasks: Vec<(TaskRef, Holding)>,
     /// Sandboxes. The status is `None` while starting.
-    pub sandboxes: Vec<(SandboxId, Option<SandboxStatus>)>,
+    pub sandboxes: Vec<(InstanceId, Option<SandboxStatus>)>,
     /// Jobs whose spec and files the worker has, with their concurrency slots.
     pub jobs: Vec<(JobId, u32)>,
 }
@@ -95,7 +95,7 @@ fn task(task: TaskRef, holding: Holding) -> Item {
     Item::Task(task, phase)
 }
 
-fn sandbox(id: SandboxId, status: Option<&SandboxStatus>) -> Item {
+fn sandbox(id: InstanceId, status: Option<&SandboxStatus>) -> Item {
     let phase = match status {
         None => Phase::Waiting,
         Some(SandboxStatus::Running(_)) => Phase::Running,
@@ -273,12 +273,12 @@ impl Told {
     pub fn keep(
         self,
         unwanted: &[TaskRef],
-        gone: &[SandboxId],
-    ) -> (BTreeSet<TaskRef>, BTreeSet<SandboxId>) {
+        gone: &[InstanceId],
+    ) -> (BTreeSet<TaskRef>, BTreeSet<InstanceId>) {
         let tasks = self.holdings.tasks.into_iter().map(|(task, _)| task);
         let mut tasks: BTreeSet<TaskRef> = tasks.collect();
         let sandboxes = self.holdings.sandboxes.into_iter().map(|(id, _)| id);
-        let mut sandboxes: BTreeSet<SandboxId> = sandboxes.collect();
+        let mut sandboxes: BTreeSet<InstanceId> = sandboxes.collect();
         unwanted.iter().for_each(|task| _ = tasks.remove(task));
         gone.iter().for_each(|id| _ = sandboxes.remove(id));
         (tasks, sandboxes)

@@ -6,7 +6,7 @@ use prism_protocol::resume::{
     BUCKETS_MAX, Compared, Difference, Holdings, Item, Mismatch, Phase, Sum, Summary, Told, compare,
 };
 use prism_protocol::{Holding, SandboxStatus};
-use prism_types::{JobId, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{InstanceId, JobId, RunReport, TaskRef, TimeMs};
 use proptest::prelude::*;
 
 fn task(index: u32, attempt: u32) -> TaskRef {
@@ -84,7 +84,7 @@ fn phase() -> impl Strategy<Value = Phase> {
 fn item() -> impl Strategy<Value = Item> {
     prop_oneof![
         6 => (0..2_000_u32, 1..3_u32, phase()).prop_map(|(i, a, p)| Item::Task(task(i, a), p)),
-        1 => (0..50_u128, phase()).prop_map(|(n, p)| Item::Sandbox(SandboxId::new(1, n), p)),
+        1 => (0..50_u128, phase()).prop_map(|(n, p)| Item::Sandbox(InstanceId::new(1, n), p)),
         1 => (0..50_u128, 0..4_u32).prop_map(|(n, lanes)| Item::Job(JobId::new(1, n), lanes)),
     ]
 }
@@ -199,7 +199,7 @@ fn every_part_of_an_item_counts() {
         Item::Task(TaskRef { index: 6, ..t }, Phase::Running),
         Item::Task(TaskRef { attempt: 2, ..t }, Phase::Running),
         Item::Task(other, Phase::Running),
-        Item::Sandbox(SandboxId(t.job.0), Phase::Running),
+        Item::Sandbox(InstanceId(t.job.0), Phase::Running),
         Item::Job(t.job, 5),
         Item::Job(t.job, 6),
     ];

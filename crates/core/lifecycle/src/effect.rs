@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_spec::{HealthProbe, ImageRef, InstanceSpec};
-use prism_types::{InstanceStatus, Millis, SandboxId};
+use prism_types::{InstanceId, InstanceStatus, Millis};
 
 use crate::SavedInstance;
 
@@ -12,7 +12,7 @@ use crate::SavedInstance;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartRequest {
     /// The instance.
-    pub id: SandboxId,
+    pub id: InstanceId,
     /// Generation of the current order.
     pub generation: u64,
     /// The spec as the leader sent it.
@@ -32,25 +32,25 @@ pub enum Effect {
     /// Operation: stage attachments, prepare the disk and start a run.
     Start(StartRequest),
     /// A hint that the `Start` in flight is no longer needed and may fail early.
-    CancelStart(SandboxId),
+    CancelStart(InstanceId),
     /// Operation: stop the run. May complete before or after the run exits.
     Stop {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// Time before the run is killed.
         grace: Millis,
     },
     /// Operation: after a run or a failed start, free its GPUs, secrets and channels, and let the
     /// driver forget the run. The disk stays.
-    Release(SandboxId),
+    Release(InstanceId),
     /// Operation: remove everything that the instance has on the node, if anything.
-    Destroy(SandboxId),
+    Destroy(InstanceId),
     /// Remove the instance from the journal.
-    Forget(SandboxId),
+    Forget(InstanceId),
     /// Run a health probe and answer with [`crate::Input::Probed`]. May overlap an operation.
     Probe {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// Identifies this probe among those of the instance.
         token: u64,
         /// The test to run.
@@ -61,14 +61,14 @@ pub enum Effect {
     /// Send a status to the leader. Emitted only during a session.
     Report {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// Its status.
         status: InstanceStatus,
     },
     /// Exactly these instances are unknown to the cluster. Track how long each has been unknown,
     /// and send [`crate::Input::UnknownExpired`] after the retention time.
-    MarkUnknown(BTreeSet<SandboxId>),
+    MarkUnknown(BTreeSet<InstanceId>),
     /// Kill and destroy a run that has no saved record, before opening a session. Emitted only by
     /// recovery, and has no completion.
-    RemoveOrphan(SandboxId),
+    RemoveOrphan(InstanceId),
 }

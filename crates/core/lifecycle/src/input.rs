@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{ImageRef, InstanceOrder};
-use prism_types::{BootMs, RunReport, SandboxId, TimeMs};
+use prism_types::{BootMs, InstanceId, RunReport, TimeMs};
 
 /// The current time on both of a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,40 +44,40 @@ pub enum Input {
     SessionOpened,
     /// Completes the handshake: the leader's desired list, or the greeting's holdings minus the
     /// leader's unwanted list. All other instances are stopped and keep their files.
-    Wanted(BTreeSet<SandboxId>),
+    Wanted(BTreeSet<InstanceId>),
     /// The instances outside the wanted list that the cluster has a record of.
-    Kept(Vec<SandboxId>),
+    Kept(Vec<InstanceId>),
     /// The session has ended.
     SessionClosed,
     /// The retention time of an instance marked as unknown has passed. Deletes the instance if it
     /// is still unknown.
-    UnknownExpired(SandboxId),
+    UnknownExpired(InstanceId),
     /// A `Start` in flight has created the disk and is about to start the run. Optional if there
     /// is no image to pin.
     Prepared {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// The exact image under the disk, which later starts must use.
         pinned_image: Option<ImageRef>,
     },
     /// The instance's operation in flight has finished.
     Completed {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// The error of a `Start` becomes the detail of a `start_failed` report.
         result: Result<(), String>,
     },
     /// An event from a driver.
     Observed {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// The state of its run.
         run: ObservedRun,
     },
     /// A health probe has finished.
     Probed {
         /// The instance.
-        id: SandboxId,
+        id: InstanceId,
         /// The token of the `Probe` effect.
         token: u64,
         /// The error is shown to users as the health detail.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use prism_spec::{ImageRef, InstanceSpec, SandboxSpec};
-use prism_types::{DesiredState, Health, InstancePhase, InstanceStatus, SandboxId, TimeMs};
+use prism_types::{DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, TimeMs};
 use serde::{Deserialize, Serialize};
 
 /// The journal record of an instance. Encode it with [`prism_types::named`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedInstance {
     /// The instance.
-    pub id: SandboxId,
+    pub id: InstanceId,
     /// The spec of the order that last started the instance.
     pub spec: Arc<InstanceSpec>,
     /// Generation of the last accepted order.
@@ -49,7 +49,7 @@ pub struct SavedInstance {
 }
 
 impl SavedInstance {
-    pub(crate) fn new(id: SandboxId, spec: Arc<InstanceSpec>) -> Self {
+    pub(crate) fn new(id: InstanceId, spec: Arc<InstanceSpec>) -> Self {
         Self {
             id,
             spec,
@@ -70,7 +70,7 @@ impl SavedInstance {
 
     /// Converts a legacy journal record, which was written once the disk existed and whose spec
     /// names the pinned image.
-    pub fn from_legacy(id: SandboxId, spec: &SandboxSpec) -> Self {
+    pub fn from_legacy(id: InstanceId, spec: &SandboxSpec) -> Self {
         Self {
             has_disk: true,
             pinned_image: Some(spec.image.clone()),

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use prism_lifecycle::{Effect, Input, InstanceManager, NodeTime, ObservedRun, SavedInstance};
 use prism_spec::{InstanceOrder, InstanceSpec, parse_sandbox_wire, parse_workload_file};
 use prism_types::{
-    BootMs, DesiredState, ExitStatus, GRACE, Id, InstanceStatus, RunReport, SandboxId, StopCause,
+    BootMs, DesiredState, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, RunReport, StopCause,
     TimeMs, named,
 };
 
-pub const ID: SandboxId = SandboxId(Id(1));
+pub const ID: InstanceId = InstanceId(Id(1));
 
 pub fn sandbox() -> Arc<InstanceSpec> {
     Arc::new(InstanceSpec::from(&parse_sandbox_wire(b"{}").unwrap()))
@@ -94,7 +94,7 @@ impl TestNode {
         assert_eq!(self.in_flight.replace(operation.clone()), None);
     }
 
-    pub fn connect(&mut self, wanted: &[SandboxId]) {
+    pub fn connect(&mut self, wanted: &[InstanceId]) {
         self.step(Input::SessionOpened);
         self.step(Input::Wanted(BTreeSet::from_iter(wanted.iter().copied())));
     }

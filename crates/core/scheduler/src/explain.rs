@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_spec::IsolationSpec;
 use prism_state::{Job, Node, NodeMisfit, SandboxRecord, State};
 use prism_types::{
-    FailureCause, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, SandboxState, TaskState,
+    FailureCause, InstanceState, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
 
 use crate::holders::{Asks, Part, holders};
@@ -96,7 +96,7 @@ pub fn explain_sandbox(
     let nodes = verdicts(state, views, config, &need, asks);
     let place = sandbox.node.and_then(|id| state.node(id));
     let sentence = match (sandbox.state, place) {
-        (SandboxState::Pending, _) => quota_sentence(state, &spec.namespace, &spec.resources, 0)
+        (InstanceState::Pending, _) => quota_sentence(state, &spec.namespace, &spec.resources, 0)
             .unwrap_or_else(|| wait_sentence(&spec.resources, &nodes)),
         (_, Some(node)) => format!("{} on {}", sandbox.state, node.record().name),
         (_, None) => sandbox.state.to_string(),

@@ -2,7 +2,7 @@
 
 use prism_spec::IsolationSpec;
 use prism_state::State;
-use prism_types::{NodeId, Resources, SandboxId};
+use prism_types::{InstanceId, NodeId, Resources};
 
 use crate::Config;
 use crate::pool::{Need, Pool, Slot};
@@ -16,7 +16,7 @@ pub(crate) fn plan(
     pool: &mut Pool<'_>,
     quotas: &Quotas<'_>,
     config: &Config,
-) -> Vec<(SandboxId, NodeId)> {
+) -> Vec<(InstanceId, NodeId)> {
     let mut placed = Vec::new();
     let mut no_room: Vec<(Resources, &prism_spec::ImageRef)> = Vec::new();
     for sandbox in state.sandboxes_pending() {

@@ -427,7 +427,7 @@ fn sandboxes_wait_for_their_quota_and_hold_nobody_up() {
     }
     w.ok(create(30, "default"));
     let (_, plan) = round(&mut w, &views(1, 0));
-    let placed: Vec<SandboxId> = plan.sandboxes.iter().map(|(id, _)| *id).collect();
+    let placed: Vec<InstanceId> = plan.sandboxes.iter().map(|(id, _)| *id).collect();
     assert_eq!(placed, [sandbox_id(1), sandbox_id(30)]);
     let waits = w.state.sandbox(sandbox_id(2)).unwrap();
     let said = explain_sandbox(&w.state, &views(1, 0), &Config::default(), waits).sentence;

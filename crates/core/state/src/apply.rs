@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{JobId, Name, NodeId, NodeNo, SandboxId, TaskState, TimeMs, TokenId};
+use prism_types::{InstanceId, JobId, Name, NodeId, NodeNo, TaskState, TimeMs, TokenId};
 
 use crate::codec::encode_event;
 use crate::history::checksum;
@@ -431,7 +431,7 @@ impl State {
     }
 
     #[inline(never)]
-    fn take_sandbox(&mut self, id: SandboxId) {
+    fn take_sandbox(&mut self, id: InstanceId) {
         let Some(old) = self.sandboxes.remove(&id) else {
             return;
         };

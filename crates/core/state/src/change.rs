@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prism_spec::JobSpec;
-use prism_types::{Id, JobId, Name, NodeId, NodeNo, Reason, SandboxId, TaskRef, TokenId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, TaskRef, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -88,7 +88,7 @@ pub enum Change {
     /// `sandboxes/ID`.
     Sandbox(SandboxRecord),
     /// `sandboxes/ID` removed.
-    SandboxRemoved(SandboxId),
+    SandboxRemoved(InstanceId),
     /// `tokens/ID`.
     Token(TokenRecord),
     /// `tokens/ID` removed.
@@ -215,21 +215,21 @@ pub enum Action {
         /// The node.
         node: NodeId,
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// Stops a sandbox and keeps its files; the node answers with `SandboxReport`.
     HaltSandbox {
         /// The node.
         node: NodeId,
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// Stops a sandbox and removes its files; the node answers with `SandboxReport`.
     StopSandbox {
         /// The node.
         node: NodeId,
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
 }
 
@@ -270,7 +270,7 @@ pub enum Reply {
     /// The sandbox is accepted.
     SandboxCreated {
         /// Its id.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// The token is stored.
     TokenCreated {

@@ -263,7 +263,9 @@ pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt
 /// # Errors
 /// When the bytes are damaged or of another version.
 pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Corrupt> {
-decode(key, value, |key, value| unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt))
+    decode(key, value, |key, value| {
+        unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt)
+    })
 }
 
 /// The stored bytes of an event, which the audit chain hashes.

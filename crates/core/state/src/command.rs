@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use prism_spec::{JobSpec, SandboxSpec};
 use prism_types::{
-    Id, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState, Outcome, Resources, RunReport,
-    SandboxId, Scope, TaskRef, TimeMs, TokenId,
+    Id, InstanceId, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState, Outcome, Resources,
+    RunReport, Scope, TaskRef, TimeMs, TokenId,
 };
 
 use crate::{
@@ -146,7 +146,7 @@ pub enum Command {
         rule: Retention,
     },
     /// Keeps when and why a snapshot of this sandbox was removed.
-    NoteRemoved(SandboxId, Box<RemovedRecord>),
+    NoteRemoved(InstanceId, Box<RemovedRecord>),
     /// The snapshots of a namespace take so much of its quota.
     SetSnapshotBytes {
         /// The namespace.
@@ -246,7 +246,7 @@ pub enum Command {
     /// Accepts a sandbox.
     CreateSandbox {
         /// Its id.
-        id: SandboxId,
+        id: InstanceId,
         /// What is asked for.
         spec: Arc<SandboxSpec>,
     },
@@ -255,14 +255,14 @@ pub enum Command {
         /// The node.
         node: NodeId,
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
         /// What is so.
         status: SandboxStatus,
     },
     /// Accepts a sandbox and places it on the node that has its snapshot.
     CreateSandboxOn {
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
         /// What is asked for.
         spec: Arc<SandboxSpec>,
         /// The node.
@@ -271,22 +271,22 @@ pub enum Command {
     /// Ends a sandbox and keeps its files.
     StopSandbox {
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// Starts a sandbox again, with the files that were kept.
     StartSandbox {
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// Ends a sandbox and removes its files.
     DeleteSandbox {
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
     },
     /// Sets the end of a sandbox's lease of life.
     SetSandboxTimeout {
         /// The sandbox.
-        id: SandboxId,
+        id: InstanceId,
         /// When it ends; `None`: never.
         until: Option<TimeMs>,
     },
@@ -525,7 +525,7 @@ pub struct Plan {
     /// Tasks.
     pub placements: Vec<Placement>,
     /// Sandboxes.
-    pub sandboxes: Vec<(SandboxId, NodeId)>,
+    pub sandboxes: Vec<(InstanceId, NodeId)>,
     /// Jobs whose tasks that wait on a node are called back from it: the place is another's.
     pub recalls: Vec<(JobId, NodeId)>,
 }

@@ -1,6 +1,6 @@
 //! Store keys, such as `jobs/01J…` and `tasks/01J…/0000002a`. Numbers have a fixed width so that keys sort numerically.
 
-use prism_types::{Id, JobId, Name, NodeId, NodeNo, SandboxId, TokenId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, TokenId};
 
 use crate::DenyTarget;
 
@@ -38,7 +38,7 @@ pub(crate) fn beam(job: JobId, beam: u32) -> String {
     format!("sweeps/{job}/{beam:08x}")
 }
 
-pub(crate) fn sandbox(id: SandboxId) -> String {
+pub(crate) fn sandbox(id: InstanceId) -> String {
     format!("sandboxes/{id}")
 }
 

@@ -258,7 +258,8 @@ impl Loaded {
                 .last
                 .push(Change::Key(rest.into(), decode(key, value, unpack)?)),
             "jobs" => {
-                self.jobs.insert(id_of(key, rest)?, decode(key, value, unpack_job)?);
+                self.jobs
+                    .insert(id_of(key, rest)?, decode(key, value, unpack_job)?);
             }
             "specs" => {
                 let spec = Arc::new(decode(key, value, unpack_spec)?);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{JobId, NodeState, Resources, SandboxId};
+use prism_types::{InstanceId, JobId, NodeState, Resources};
 
 use crate::NodeRecord;
 use crate::node_failures::NodeFailures;
@@ -16,7 +16,7 @@ pub struct Node {
     pub(crate) lanes: BTreeMap<JobId, u32>,
     pub(crate) jobs: BTreeSet<JobId>,
     pub(crate) tasks: u32,
-    pub(crate) sandboxes: BTreeSet<SandboxId>,
+    pub(crate) sandboxes: BTreeSet<InstanceId>,
     pub(crate) failures: NodeFailures,
 }
 
@@ -64,7 +64,7 @@ impl Node {
     }
 
     /// Sandboxes on it that are not over.
-    pub fn sandboxes(&self) -> &BTreeSet<SandboxId> {
+    pub fn sandboxes(&self) -> &BTreeSet<InstanceId> {
         &self.sandboxes
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{Id, JobId, SandboxId, TokenId};
+use prism_types::{Id, InstanceId, JobId, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Change, Role, State, TokenRecord};
@@ -66,7 +66,7 @@ impl State {
     pub(crate) fn stray_owners(&self) -> impl Iterator<Item = Change> {
         let is_there = |id: Id| {
             self.jobs.contains_key(&JobId(id))
-                || self.sandboxes.contains_key(&SandboxId(id))
+                || self.sandboxes.contains_key(&InstanceId(id))
                 || self.tokens.contains_key(&TokenId(id))
                 || self.join_tokens.contains_key(&TokenId(id))
         };

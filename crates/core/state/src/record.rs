@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use prism_spec::{Chosen, SandboxSpec};
 use prism_types::{
-    Bytes, Id, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState, Reason,
-    Resources, RunReport, SandboxId, SandboxState, Scope, TaskState, TimeMs, TokenId,
+    Bytes, Id, InstanceId, InstanceState, JobId, JobState, Labels, Name, NodeId, NodeNo,
+    NodeOffers, NodeState, Reason, Resources, RunReport, Scope, TaskState, TimeMs, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -210,11 +210,11 @@ pub struct BeamRecord {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SandboxRecord {
     /// The sandbox.
-    pub id: SandboxId,
+    pub id: InstanceId,
     /// What was asked for.
     pub spec: Arc<SandboxSpec>,
     /// Its state.
-    pub state: SandboxState,
+    pub state: InstanceState,
     /// Where it is (or was).
     pub node: Option<NodeId>,
     /// Asked for.
@@ -292,7 +292,7 @@ pub enum Subject {
     /// A task of a job.
     Task(JobId, u32),
     /// A sandbox.
-    Sandbox(SandboxId),
+    Sandbox(InstanceId),
     /// A token.
     Token(TokenId),
     /// A namespace.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_types::{Millis, NodeId, Reason, SandboxId, SandboxState, TimeMs};
+use prism_types::{InstanceId, InstanceState, Millis, NodeId, Reason, TimeMs};
 
 use crate::{SandboxRecord, State};
 
@@ -30,7 +30,7 @@ impl SandboxRecord {
 
     /// Whether its owner stopped it to start it again.
     pub fn is_parked(&self) -> bool {
-        self.reason.is_none() && (self.is_kept() || self.state == SandboxState::Stopping)
+        self.reason.is_none() && (self.is_kept() || self.state == InstanceState::Stopping)
     }
 
     /// Whether it counts as one of its namespace's.
@@ -40,14 +40,14 @@ impl SandboxRecord {
 
     /// One that ends otherwise than by `stop` gives its name up: another may begin at once.
     pub(crate) fn holds_name(&self) -> bool {
-        self.is_parked() || self.counts() && self.state != SandboxState::Stopping
+        self.is_parked() || self.counts() && self.state != InstanceState::Stopping
     }
 
     /// When time alone ends it, or removes what is left of it.
     pub fn due(&self) -> Option<TimeMs> {
         let over = self.finished.unwrap_or(self.created);
         match self.state {
-            SandboxState::Stopping => None,
+            InstanceState::Stopping => None,
             state if !state.is_final() => self.expires,
             _ if self.is_kept() && self.reason != Some(Reason::Expired) => {
                 self.expires.map(|at| at.max(over).after(MEMORY))
@@ -59,18 +59,18 @@ impl SandboxRecord {
 
 impl State {
     /// The sandboxes whose files a node is to keep though they do not run.
-    pub fn sandboxes_kept(&self, node: NodeId) -> impl Iterator<Item = SandboxId> {
+    pub fn sandboxes_kept(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
         of_node(&self.index.sandboxes_kept, node)
     }
 
     /// Those whose files it is to remove: it may have been away when that was said.
-    pub fn sandboxes_deleted(&self, node: NodeId) -> impl Iterator<Item = SandboxId> {
+    pub fn sandboxes_deleted(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
         of_node(&self.index.sandboxes_deleted, node)
     }
 }
 
-fn of_node(all: &BTreeSet<(NodeId, SandboxId)>, node: NodeId) -> impl Iterator<Item = SandboxId> {
-    let from = all.range((node, SandboxId::new(0, 0))..);
+fn of_node(all: &BTreeSet<(NodeId, InstanceId)>, node: NodeId) -> impl Iterator<Item = InstanceId> {
+    let from = all.range((node, InstanceId::new(0, 0))..);
     from.take_while(move |(on, _)| *on == node)
         .map(|(_, id)| *id)
 }

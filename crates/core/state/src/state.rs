@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{Id, JobId, Name, NodeId, NodeNo, Resources, SandboxId, TimeMs, TokenId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, TimeMs, TokenId};
 
 use crate::namespace::Namespaces;
 use crate::{
@@ -18,7 +18,7 @@ pub struct State {
     pub(crate) meta: MetaRecord,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) jobs: BTreeMap<JobId, Job>,
-    pub(crate) sandboxes: BTreeMap<SandboxId, SandboxRecord>,
+    pub(crate) sandboxes: BTreeMap<InstanceId, SandboxRecord>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
@@ -114,17 +114,17 @@ pub(crate) struct Index {
     pub due: BTreeSet<(TimeMs, JobId, u32)>,
     /// Sweeps by when their budget is used up.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
-    pub sandboxes_pending: BTreeSet<SandboxId>,
+    pub sandboxes_pending: BTreeSet<InstanceId>,
     /// Names of sandboxes that are not over, by namespace.
-    pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, SandboxId>>,
+    pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, InstanceId>>,
     /// What is in use by namespace, where anything is.
     pub usage: BTreeMap<Name, Usage>,
     /// When a living sandbox's time is over, or a dead one is forgotten.
-    pub sandbox_timer: BTreeSet<(TimeMs, SandboxId)>,
+    pub sandbox_timer: BTreeSet<(TimeMs, InstanceId)>,
     /// Sandboxes that are over, by the node that keeps their files.
-    pub sandboxes_kept: BTreeSet<(NodeId, SandboxId)>,
+    pub sandboxes_kept: BTreeSet<(NodeId, InstanceId)>,
     /// Sandboxes that their owners removed, by the node that had them, for as long as they are remembered.
-    pub sandboxes_deleted: BTreeSet<(NodeId, SandboxId)>,
+    pub sandboxes_deleted: BTreeSet<(NodeId, InstanceId)>,
     pub token_by_hash: BTreeMap<[u8; 32], TokenId>,
     /// When join tokens expire.
     pub join_token_timer: BTreeSet<(TimeMs, TokenId)>,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use prism_spec::{FileSpec, JobSpec};
 use prism_types::{
-    Id, JobId, JobState, Millis, NodeId, NodeNo, Reason, Rejection, SandboxId, TaskRef, TaskState,
+    Id, InstanceId, JobId, JobState, Millis, NodeId, NodeNo, Reason, Rejection, TaskRef, TaskState,
     TimeMs, TokenId, nearest,
 };
 
@@ -95,7 +95,7 @@ pub struct DesiredTask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DesiredSandbox {
     /// The sandbox.
-    pub id: SandboxId,
+    pub id: InstanceId,
     /// It is to be stopped.
     pub stop: bool,
 }
@@ -257,7 +257,7 @@ impl State {
     }
 
     /// A sandbox by id.
-    pub fn sandbox(&self, id: SandboxId) -> Option<&SandboxRecord> {
+    pub fn sandbox(&self, id: InstanceId) -> Option<&SandboxRecord> {
         self.sandboxes.get(&id)
     }
 
@@ -428,7 +428,7 @@ impl State {
             sandboxes: sandboxes
                 .map(|s| DesiredSandbox {
                     id: s.id,
-                    stop: s.state == prism_types::SandboxState::Stopping,
+                    stop: s.state == prism_types::InstanceState::Stopping,
                 })
                 .collect(),
         }

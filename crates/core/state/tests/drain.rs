@@ -136,7 +136,7 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
     drain(&mut w, Some(0));
     w.pass(0);
     let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
-    assert_eq!(sandbox.state, SandboxState::Stopping);
+    assert_eq!(sandbox.state, InstanceState::Stopping);
     assert!(sandbox.message.contains("drained"), "{}", sandbox.message);
     let deleted = w.state.sandbox(sandbox_id(2)).unwrap();
     assert!(!deleted.message.contains("drained"), "{}", deleted.message);

@@ -175,7 +175,7 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
     }
     assert_eq!(w.task(job, 3).state, TaskState::Queued);
     let gone = w.state.sandbox(sandbox_id(1)).unwrap();
-    assert_eq!(gone.state, SandboxState::Failed);
+    assert_eq!(gone.state, InstanceState::Failed);
     assert!(
         gone.message
             .contains("it was running on node n1 of cluster old"),
@@ -183,7 +183,7 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
         gone.message
     );
     let waits = w.state.sandbox(sandbox_id(2)).unwrap();
-    assert_eq!(waits.state, SandboxState::Pending);
+    assert_eq!(waits.state, InstanceState::Pending);
     assert_eq!(
         w.state.namespace(&name("team")).unwrap().quota.sandboxes,
         Some(9)

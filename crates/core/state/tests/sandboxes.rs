@@ -31,7 +31,7 @@ fn report(w: &mut World, n: u64, status: SandboxStatus) -> Reply {
     })
 }
 
-fn state(w: &World, n: u64) -> SandboxState {
+fn state(w: &World, n: u64) -> InstanceState {
     w.state.sandbox(sandbox_id(n)).unwrap().state
 }
 
@@ -49,15 +49,15 @@ fn a_sandbox_lives_and_ends() {
     );
     let at = w.now;
     report(&mut w, 1, SandboxStatus::Running { at });
-    assert_eq!(state(&w, 1), SandboxState::Running);
+    assert_eq!(state(&w, 1), InstanceState::Running);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     w.check();
     w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
-    assert_eq!(state(&w, 1), SandboxState::Stopping);
+    assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert!(w.state.desired_for(node_id(0)).sandboxes[0].stop);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     report(&mut w, 1, SandboxStatus::Exited(exit(137)));
-    assert_eq!(state(&w, 1), SandboxState::Stopped);
+    assert_eq!(state(&w, 1), InstanceState::Stopped);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 2048));
     w.check();
     w.ok(create(2, Some("box")));
@@ -79,9 +79,9 @@ fn a_lease_of_life_ends() {
         until,
     });
     w.pass(60_000);
-    assert_eq!(state(&w, 1), SandboxState::Stopping);
-    assert_eq!(state(&w, 2), SandboxState::Stopped);
-    assert_eq!(state(&w, 3), SandboxState::Pending);
+    assert_eq!(state(&w, 1), InstanceState::Stopping);
+    assert_eq!(state(&w, 2), InstanceState::Stopped);
+    assert_eq!(state(&w, 3), InstanceState::Pending);
     assert_eq!(
         w.state.sandbox(sandbox_id(1)).unwrap().reason,
         Some(Reason::Expired)
@@ -97,12 +97,12 @@ fn a_sandbox_dies_with_its_node() {
     place(&mut w, 1);
     place(&mut w, 2);
     report(&mut w, 2, SandboxStatus::Gone);
-    assert_eq!(state(&w, 2), SandboxState::Failed);
+    assert_eq!(state(&w, 2), InstanceState::Failed);
     w.ok(Command::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
     });
-    assert_eq!(state(&w, 1), SandboxState::Failed);
+    assert_eq!(state(&w, 1), InstanceState::Failed);
     assert_eq!(
         w.state.sandbox(sandbox_id(1)).unwrap().reason,
         Some(Reason::Lost)
@@ -267,12 +267,12 @@ fn its_own_files_take_no_room_from_a_sandbox_when_its_node_greets_again() {
     report(&mut w, 1, SandboxStatus::Running { at });
     assert_eq!(greet(&mut w, 1_800), Bytes::mib(3_000));
     assert_eq!(greet(&mut w, 0), Bytes::mib(2_400), "others have filled it");
-    assert_eq!(state(&w, 1), SandboxState::Running);
+    assert_eq!(state(&w, 1), InstanceState::Running);
     w.ok(Command::StopSandbox { id });
     report(&mut w, 1, SandboxStatus::Exited(exit(0)));
     greet(&mut w, 1_800);
     w.ok(Command::StartSandbox { id });
-    assert_eq!(state(&w, 1), SandboxState::Starting);
+    assert_eq!(state(&w, 1), InstanceState::Starting);
     w.ok(Command::DeleteSandbox { id });
     report(&mut w, 1, SandboxStatus::Exited(exit(0)));
     assert_eq!(greet(&mut w, 1_000), Bytes::mib(1_000));

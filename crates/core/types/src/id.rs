@@ -133,7 +133,7 @@ typed_id!(
 );
 typed_id!(
     /// A sandbox.
-    SandboxId
+    InstanceId
 );
 typed_id!(
     /// A workload.
@@ -205,12 +205,12 @@ impl RunId {
     }
 
     /// The run that is a sandbox: `s.<sandbox>`.
-    pub fn sandbox(id: SandboxId) -> Self {
+    pub fn sandbox(id: InstanceId) -> Self {
         Self(format!("s.{id}"))
     }
 
     /// The `n`th exec inside a sandbox: `e.<sandbox>.<n>`.
-    pub fn exec(id: SandboxId, exec: &str) -> Result<Self, IdError> {
+    pub fn exec(id: InstanceId, exec: &str) -> Result<Self, IdError> {
         Self::new(format!("e.{id}.{exec}"))
     }
 
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn the_label_of_an_exec_omits_its_sandbox() {
-        let run = RunId::exec(SandboxId::default(), "7").unwrap();
+        let run = RunId::exec(InstanceId::default(), "7").unwrap();
         assert_eq!(run.label(), "exec 7");
     }
 
@@ -294,6 +294,6 @@ mod tests {
             attempt: 8,
         };
         assert_eq!(RunId::task(t).as_task(), Some(t));
-        assert_eq!(RunId::sandbox(SandboxId::default()).as_task(), None);
+        assert_eq!(RunId::sandbox(InstanceId::default()).as_task(), None);
     }
 }

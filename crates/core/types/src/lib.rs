@@ -38,7 +38,7 @@ pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
 pub use id::{
-    Fence, Id, IdError, JobId, NodeId, NodeNo, RunId, SandboxId, TaskRef, TokenId, WorkloadId,
+    Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, TaskRef, TokenId, WorkloadId,
     fence_of,
 };
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
@@ -56,7 +56,7 @@ pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
-pub use states::{JobState, NodeState, SandboxState, TaskState};
+pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
 
 /// The newest format of stored cluster data that this build reads.

@@ -92,7 +92,7 @@ states! {
 
 states! {
     /// A sandbox.
-    SandboxState {
+    InstanceState {
         /// Waits for a place.
         Pending = "PENDING",
         /// Placed, being started.
@@ -108,7 +108,7 @@ states! {
     }
 }
 
-impl SandboxState {
+impl InstanceState {
     /// Whether nothing will change it any more.
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Stopped | Self::Failed)

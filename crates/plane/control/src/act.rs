@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prism_protocol::{AssignedTask, JobBundle, StopWhy, ToWorker};
 use prism_spec::{FileSpec, JobSpec, Work};
 use prism_state::{Action, State, blob_key, decode_blob};
-use prism_types::{Id, JobId, NodeId, Reason, SandboxId, TaskRef};
+use prism_types::{Id, InstanceId, JobId, NodeId, Reason, TaskRef};
 use tokio::sync::mpsc;
 
 use crate::{Control, results};
@@ -15,8 +15,8 @@ use crate::{Control, results};
 impl Control {
     /// Carries out the actions of a round, and tells workers which jobs are over.
     pub(crate) async fn act(&self, actions: Vec<Action>, over: &[JobId]) {
-        let mut starts: BTreeMap<NodeId, Vec<SandboxId>> = BTreeMap::new();
-        let mut halts: BTreeMap<NodeId, Vec<SandboxId>> = BTreeMap::new();
+        let mut starts: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
+        let mut halts: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
         let mut stops = starts.clone();
         let mut forgotten: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for action in merge(actions) {
@@ -76,7 +76,7 @@ impl Control {
     }
 
     /// Sends sandboxes to a node: one message, however many.
-    pub(crate) async fn start_sandboxes(&self, node: NodeId, ids: Vec<SandboxId>) {
+    pub(crate) async fn start_sandboxes(&self, node: NodeId, ids: Vec<InstanceId>) {
         let specs = self
             .read(|s| {
                 let specs = ids
@@ -214,7 +214,7 @@ impl Control {
     pub(crate) async fn tell_log_owners(&self, node: NodeId, ids: Vec<Id>) {
         let owner = |state: &State, id: Id| {
             let job = state.job(JobId(id)).map(|job| &job.spec().namespace);
-            let sandbox = || Some(&state.sandbox(SandboxId(id))?.spec.namespace);
+            let sandbox = || Some(&state.sandbox(InstanceId(id))?.spec.namespace);
             (id, job.or_else(sandbox).cloned())
         };
         let owners = self

@@ -9,7 +9,7 @@ use prism_protocol::resume::{Compared, Item, Phase, Summary, compare};
 use prism_protocol::{ControlEnd, Hello, Holding, SandboxStatus, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, State, TaskResult};
 use prism_types::{
-    JobId, NodeId, Reason, Rejection, RunReport, SandboxId, SandboxState, StopCause, TaskRef,
+    InstanceId, InstanceState, JobId, NodeId, Reason, Rejection, RunReport, StopCause, TaskRef,
     TimeMs,
 };
 use tokio::sync::mpsc;
@@ -36,11 +36,11 @@ pub(crate) struct Held {
     /// Those that run and that the state may not know to.
     started: Vec<(TaskRef, TimeMs)>,
     /// Sandboxes that run, or are over and not forgotten.
-    sandboxes: BTreeSet<SandboxId>,
+    sandboxes: BTreeSet<InstanceId>,
     /// Those that are only being started.
-    starting: BTreeSet<SandboxId>,
+    starting: BTreeSet<InstanceId>,
     /// What it says of sandboxes that the state may not know.
-    news: Vec<(SandboxId, SandboxStatus)>,
+    news: Vec<(InstanceId, SandboxStatus)>,
     /// Jobs whose spec it has, with their lanes.
     pub(crate) jobs: BTreeMap<JobId, u32>,
     /// Whether it was summed up: then what is wanted is not listed either.
@@ -235,7 +235,7 @@ impl Control {
     async fn report_sandbox(
         &self,
         node: NodeId,
-        id: SandboxId,
+        id: InstanceId,
         status: prism_state::SandboxStatus,
     ) -> Result<(), Rejection> {
         let report = Command::SandboxReport { node, id, status };
@@ -328,9 +328,9 @@ impl Control {
         let stop = Vec::from_iter(state.sandboxes_deleted(node));
         for sandbox in here {
             match sandbox.state {
-                SandboxState::Running => {}
+                InstanceState::Running => {}
                 _ if sandbox.is_deleted() => {}
-                SandboxState::Stopping => halt.push(sandbox.id),
+                InstanceState::Stopping => halt.push(sandbox.id),
                 _ => kept.push(sandbox.id),
             }
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prism_protocol::{DataCall, Opaque};
 use prism_secrets::{SealingKey, key_id};
 use prism_state::State;
-use prism_types::{Id, JobId, Name, NodeId, Reason, Rejection, SandboxId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, Reason, Rejection};
 
 use crate::Control;
 
@@ -131,7 +131,7 @@ impl Control {
                 .filter(|_| is_placed)
                 .map(|job| (&job.spec().namespace, &job.spec().attached.0));
             let sandbox = s
-                .sandbox(SandboxId(owner))
+                .sandbox(InstanceId(owner))
                 .filter(|it| it.node == Some(node))
                 .map(|it| (&it.spec.namespace, &it.spec.attached.0));
             let (namespace, attached) = job.or(sandbox)?;

@@ -164,7 +164,7 @@ impl Control {
                 .map(|job| &job.spec().image);
             of_job
                 .or(s
-                    .sandbox(prism_types::SandboxId(owner))
+                    .sandbox(prism_types::InstanceId(owner))
                     .map(|it| &it.spec.image))
                 .cloned()
         };

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use prism_api::{ErrorBody, ExecBody, ExecEvent, ExecView, SignalBody, Stream, TtySize};
 use prism_protocol::{ExecRequest, LogOf, NodeError, NodeRpc};
 use prism_state::{Command, Subject};
-use prism_types::{Outcome, Reason, RunReport, SandboxId, SandboxState, StopCause, parse_duration};
+use prism_types::{
+    InstanceId, InstanceState, Outcome, Reason, RunReport, StopCause, parse_duration,
+};
 
 use crate::accept::{JSON, LINES};
 use crate::api_error::{Answered, ApiError};
@@ -265,7 +267,7 @@ fn streamed(app: &Arc<App>, place: Place, exec: String, api_request: ApiRequest)
 struct Streamer {
     app: Arc<App>,
     node: Arc<dyn NodeRpc>,
-    sandbox: SandboxId,
+    sandbox: InstanceId,
     exec: String,
     /// See [`prism_api::BULK_LINES`].
     bulk: bool,
@@ -385,7 +387,7 @@ impl Streamer {
 }
 
 /// Gives a command that the end of its sandbox cut off the reason, while the sandbox still tells of that end.
-async fn say_why_cut(app: &App, sandbox: SandboxId, report: &mut RunReport) {
+async fn say_why_cut(app: &App, sandbox: InstanceId, report: &mut RunReport) {
     /// The two ends are further apart than this when the sandbox was started again in between.
     const APART_MS: u64 = 30_000;
     if report.cause != StopCause::Requested {
@@ -396,7 +398,7 @@ async fn say_why_cut(app: &App, sandbox: SandboxId, report: &mut RunReport) {
         let record = state.sandbox(sandbox)?;
         let is_that_end = match record.finished {
             Some(at) => at.0.abs_diff(ended.0) < APART_MS,
-            None => record.state == SandboxState::Stopping,
+            None => record.state == InstanceState::Stopping,
         };
         let why =
             crate::jobs::some(&record.message).unwrap_or_else(|| "a stop was requested".to_owned());

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
 use prism_api::HealthView;
 use prism_control::LeaderState;
-use prism_types::{NodeState, SandboxState, TaskState};
+use prism_types::{InstanceState, NodeState, TaskState};
 
 use crate::answer;
 use crate::api_error::Answered;
@@ -147,7 +147,7 @@ async fn work(app: &Arc<App>, text: &mut Text) {
         text.sample("prism_jobs", &format!("state=\"{state}\""), count);
     }
     text.head("prism_sandboxes", "gauge", "Sandboxes by state.");
-    for state in SandboxState::ALL {
+    for state in InstanceState::ALL {
         let count = sandboxes.get(state).copied().unwrap_or(0);
         text.sample("prism_sandboxes", &format!("state=\"{state}\""), count);
     }

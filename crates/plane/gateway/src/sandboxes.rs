@@ -9,7 +9,7 @@ use prism_api::{SandboxView, TimeoutBody};
 use prism_protocol::NodeRpc;
 use prism_spec::ImageRef;
 use prism_state::{Command, SandboxRecord, State};
-use prism_types::{Reason, SandboxId, SandboxState, parse_duration};
+use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -56,7 +56,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     let filter = Filter::of(request)?;
     let limit = limit(request)?;
     let tag = crate::list::tag(request, "s", "asc");
-    let last: Option<SandboxId> = cursor(request, &tag)?;
+    let last: Option<InstanceId> = cursor(request, &tag)?;
     let name = request.query.text("name");
     let (all, kept) = (
         request.query.flag("all") || request.query.text("state").is_some(),
@@ -90,7 +90,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     }))
 }
 
-async fn id_of(app: &App, request: &ApiRequest) -> Answered<SandboxId> {
+async fn id_of(app: &App, request: &ApiRequest) -> Answered<InstanceId> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let found = |s: &State| {
@@ -120,7 +120,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
         place_of(app, id, true).await?.node.is_stopped(id).await?;
     }
     app.propose(request, Command::StopSandbox { id }).await?;
-    submit::past(app, id, &[SandboxState::Stopping]).await;
+    submit::past(app, id, &[InstanceState::Stopping]).await;
     by_id(app, id).await
 }
 
@@ -137,7 +137,7 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> Answered<Resp
 /// Refuses while its node is away, or has not ended it yet.
 async fn await_stopped(
     app: &Arc<App>,
-    id: SandboxId,
+    id: InstanceId,
     node: Option<prism_types::NodeId>,
 ) -> Answered<()> {
     let is_away = |s: &State| {
@@ -155,15 +155,15 @@ async fn await_stopped(
         )
         .retryable());
     }
-    let mut state = submit::past(app, id, &[SandboxState::Stopping]).await;
+    let mut state = submit::past(app, id, &[InstanceState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.
-    if state == Some(SandboxState::Running)
+    if state == Some(InstanceState::Running)
         && place_of(app, id, true).await?.node.is_stopped(id).await?
     {
-        state = submit::past(app, id, &[SandboxState::Running]).await;
+        state = submit::past(app, id, &[InstanceState::Running]).await;
     }
     if node.is_some()
-        && state.is_some_and(SandboxState::is_final)
+        && state.is_some_and(InstanceState::is_final)
         && !place_of(app, id, true).await?.node.is_stopped(id).await?
         && app
             .control
@@ -184,21 +184,21 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     if let Some(limit) = request.query.duration("wait") {
         let is_settled = |s: &State| {
             s.sandbox(id)
-                .is_none_or(|b| b.state == SandboxState::Running || b.state.is_final())
+                .is_none_or(|b| b.state == InstanceState::Running || b.state.is_final())
         };
         crate::watch::until(app, request, (id.0, limit), is_settled).await?;
     }
     by_id(app, id).await
 }
 
-pub(crate) async fn by_id(app: &Arc<App>, id: SandboxId) -> Answered<Response<Body>> {
+pub(crate) async fn by_id(app: &Arc<App>, id: InstanceId) -> Answered<Response<Body>> {
     match app
         .control
         .read(|s| s.sandbox(id).map(|b| view(s, b)))
         .await
     {
         Some(mut view) => {
-            if view.status == SandboxState::Pending
+            if view.status == InstanceState::Pending
                 && let Ok(why) = app.control.explain(&id.to_string()).await
             {
                 (view.reason, view.message) = (Some(Reason::NoPlacement), Some(why.sentence));
@@ -234,7 +234,7 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> Answered<Res
 /// A sandbox and the node that has it.
 #[derive(Clone)]
 pub(crate) struct Place {
-    pub(crate) id: SandboxId,
+    pub(crate) id: InstanceId,
     pub(crate) on: prism_types::NodeId,
     pub(crate) node: Arc<dyn NodeRpc>,
 }
@@ -251,9 +251,12 @@ pub(crate) async fn place(app: &App, request: &ApiRequest, over: bool) -> Answer
 }
 
 /// The same by its id.
-pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<Place> {
+pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> Answered<Place> {
     let mut state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
-    if matches!(state, Some(SandboxState::Pending | SandboxState::Starting)) {
+    if matches!(
+        state,
+        Some(InstanceState::Pending | InstanceState::Starting)
+    ) {
         state = submit::settled(app, id).await;
     }
     let record = app.control.read(|s| s.sandbox(id).cloned()).await;
@@ -262,8 +265,8 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
             "sandbox {id} no longer exists"
         )));
     };
-    if state == Some(SandboxState::Pending) && record.node.is_none()
-        || state == Some(SandboxState::Starting) && !over
+    if state == Some(InstanceState::Pending) && record.node.is_none()
+        || state == Some(InstanceState::Starting) && !over
     {
         let why = app.control.explain(&id.to_string()).await?.sentence;
         let why = format!(
@@ -274,7 +277,7 @@ pub(crate) async fn place_of(app: &App, id: SandboxId, over: bool) -> Answered<P
             .retryable()
             .detail("status", record.state.as_str()));
     }
-    if state != Some(SandboxState::Running) && !(over && record.node.is_some()) {
+    if state != Some(InstanceState::Running) && !(over && record.node.is_some()) {
         let why = jobs::some(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
         let then = if record.is_kept() {
             format!("; its files are kept, so you can restart it: prismctl sandbox start {id}")

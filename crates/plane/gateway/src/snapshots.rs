@@ -10,7 +10,7 @@ use prism_control::{Located, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{RemovedRecord, SandboxRecord, State, Subject, Visibility};
-use prism_types::{Bytes, FailureCause, Name, NodeId, NodeState, Reason, SandboxState};
+use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -179,7 +179,7 @@ pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> Answered<R
 /// The sandboxes that are yet to start from a snapshot, with its id.
 fn waiting(state: &State) -> impl Iterator<Item = (&SandboxRecord, &str)> {
     let is_coming = |s: &&SandboxRecord| {
-        matches!(s.state, SandboxState::Pending | SandboxState::Starting) && s.started.is_none()
+        matches!(s.state, InstanceState::Pending | InstanceState::Starting) && s.started.is_none()
     };
     let coming = state.sandboxes().filter(is_coming);
     coming.filter_map(|s| Some((s, s.spec.snapshot.as_deref()?)))

@@ -8,7 +8,7 @@ use axum::http::Response;
 use bytes::Bytes;
 use prism_spec::{SpecError, WireKind, parse_sandbox_wire, parse_wire};
 use prism_state::{Command, Reply, State, Submission};
-use prism_types::{JobId, Reason, SandboxId, SandboxState};
+use prism_types::{InstanceId, InstanceState, JobId, Reason};
 
 use crate::admission::Work;
 use crate::api_error::{Answered, ApiError};
@@ -224,7 +224,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
             prism_types::Bytes::mib((part >> 20).clamp(1, 10 << 10) + size.div_ceil(1 << 20));
     }
     let (ms, entropy) = app.control.mint();
-    let id = SandboxId::new(ms, entropy);
+    let id = InstanceId::new(ms, entropy);
     if is_new(app, request.key.as_ref()).await {
         let work = Work {
             noun: "sandbox",
@@ -252,16 +252,16 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
 }
 
 /// Waits until a sandbox neither waits nor starts, or for as long as is configured; answers with its state then.
-pub(crate) async fn settled(app: &App, id: SandboxId) -> Option<SandboxState> {
-    past(app, id, &[SandboxState::Pending, SandboxState::Starting]).await
+pub(crate) async fn settled(app: &App, id: InstanceId) -> Option<InstanceState> {
+    past(app, id, &[InstanceState::Pending, InstanceState::Starting]).await
 }
 
 /// The same for any states.
 pub(crate) async fn past(
     app: &App,
-    id: SandboxId,
-    states: &[SandboxState],
-) -> Option<SandboxState> {
+    id: InstanceId,
+    states: &[InstanceState],
+) -> Option<InstanceState> {
     let deadline = tokio::time::Instant::now() + app.config.start_wait;
     let wait = app.control.await_change(id.0);
     loop {

@@ -8,7 +8,7 @@ use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, LogOf,
     NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
 };
-use prism_types::{Reason, Rejection, SandboxId};
+use prism_types::{InstanceId, Reason, Rejection};
 use serde::de::DeserializeOwned;
 
 use crate::call_codec::{decode_answer, encode};
@@ -133,7 +133,7 @@ impl NodeRpc for RemoteNode {
 
     fn exec(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
         Box::pin(self.ask_exec(Request::Exec { sandbox, exec }))
@@ -141,7 +141,7 @@ impl NodeRpc for RemoteNode {
 
     fn exec_info(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
@@ -152,7 +152,7 @@ impl NodeRpc for RemoteNode {
         }))
     }
 
-    fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
+    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
         Box::pin(async move {
             let mut execs: Vec<ExecInfo> = self.ask(Request::Execs { sandbox }).await?;
             for exec in &mut execs {
@@ -164,7 +164,7 @@ impl NodeRpc for RemoteNode {
 
     fn exec_input(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         data: Blob,
         eof: bool,
@@ -179,7 +179,7 @@ impl NodeRpc for RemoteNode {
 
     fn exec_signal(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
@@ -192,7 +192,7 @@ impl NodeRpc for RemoteNode {
 
     fn exec_resize(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         rows: u16,
         columns: u16,
@@ -224,7 +224,7 @@ impl NodeRpc for RemoteNode {
 
     fn file_read(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         offset: u64,
         max: usize,
@@ -239,7 +239,7 @@ impl NodeRpc for RemoteNode {
 
     fn file_write(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         data: Blob,
         mode: u32,
@@ -254,7 +254,7 @@ impl NodeRpc for RemoteNode {
 
     fn file_list(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
         Box::pin(self.ask(Request::FileList { sandbox, path }))
@@ -262,31 +262,35 @@ impl NodeRpc for RemoteNode {
 
     fn file_stat(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
         Box::pin(self.ask(Request::FileStat { sandbox, path }))
     }
 
-    fn file_mkdir(&self, sandbox: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_mkdir(
+        &self,
+        sandbox: InstanceId,
+        path: String,
+    ) -> BoxFuture<'_, Result<(), NodeError>> {
         Box::pin(self.ask(Request::FileMkdir { sandbox, path }))
     }
 
     fn file_remove(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
         Box::pin(self.ask(Request::FileRemove { sandbox, path }))
     }
 
-    fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
+    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
         Box::pin(self.ask(Request::Snapshot { sandbox }))
     }
 
     fn snapshots(
         &self,
-        sandbox: Option<SandboxId>,
+        sandbox: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
         Box::pin(self.ask(Request::Snapshots { sandbox }))
     }
@@ -301,7 +305,7 @@ impl NodeRpc for RemoteNode {
 
     fn channel(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         call: ChannelCall,
     ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
         Box::pin(self.ask(Request::Channel { sandbox, call }))
@@ -311,7 +315,7 @@ impl NodeRpc for RemoteNode {
         Box::pin(self.ask(Request::SnapshotCall { call }))
     }
 
-    fn is_stopped(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+    fn is_stopped(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
         Box::pin(self.ask(Request::IsStopped { sandbox }))
     }
 

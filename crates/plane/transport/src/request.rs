@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_protocol::{ChannelCall, ExecRequest, LogOf, SnapshotCall, Stream};
-use prism_types::SandboxId;
+use prism_types::InstanceId;
 use serde::{Deserialize, Serialize};
 
 use crate::versions;
@@ -14,30 +14,30 @@ use crate::versions;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
     Exec {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: ExecRequest,
     },
     ExecInfo {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
     },
     Execs {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
     },
     ExecInput {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         data: Blob,
         eof: bool,
     },
     ExecSignal {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         signal: i32,
     },
     ExecResize {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         rows: u16,
         columns: u16,
@@ -50,38 +50,38 @@ pub(crate) enum Request {
         wait: Option<Duration>,
     },
     FileRead {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         offset: u64,
         max: u64,
     },
     FileWrite {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         data: Blob,
         mode: u32,
     },
     FileList {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     },
     FileStat {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     },
     FileMkdir {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     },
     FileRemove {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
     },
     Snapshot {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
     },
     Snapshots {
-        sandbox: Option<SandboxId>,
+        sandbox: Option<InstanceId>,
     },
     ImageLoad {
         path: String,
@@ -89,14 +89,14 @@ pub(crate) enum Request {
     },
     Images,
     Channel {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         call: ChannelCall,
     },
     SnapshotCall {
         call: SnapshotCall,
     },
     IsStopped {
-        sandbox: SandboxId,
+        sandbox: InstanceId,
     },
     Data {
         call: prism_protocol::DataCall,

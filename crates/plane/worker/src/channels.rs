@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes as Blob;
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
 use prism_runtime::{Opened, RuntimeError};
-use prism_types::{Endpoint, Reason, Rejection, RunId, SandboxId};
+use prism_types::{Endpoint, InstanceId, Reason, Rejection, RunId};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -45,15 +45,15 @@ impl Channel {
 
 /// By sandbox and number. A sandbox that ever had one stays until it is removed.
 #[derive(Default)]
-pub(crate) struct Channels(Mutex<BTreeMap<SandboxId, BTreeMap<u64, Channel>>>);
+pub(crate) struct Channels(Mutex<BTreeMap<InstanceId, BTreeMap<u64, Channel>>>);
 
 impl Channels {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SandboxId, BTreeMap<u64, Channel>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, BTreeMap<u64, Channel>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes those of a sandbox that is over.
-    pub(crate) fn close_all(&self, sandbox: SandboxId) {
+    pub(crate) fn close_all(&self, sandbox: InstanceId) {
         let open = self.lock().get_mut(&sandbox).map(std::mem::take);
         open.into_iter()
             .flatten()
@@ -61,7 +61,7 @@ impl Channels {
     }
 
     /// Forgets a sandbox, and says whether it ever had one.
-    pub(crate) fn forget(&self, sandbox: SandboxId) -> bool {
+    pub(crate) fn forget(&self, sandbox: InstanceId) -> bool {
         self.close_all(sandbox);
         self.lock().remove(&sandbox).is_some()
     }
@@ -90,7 +90,7 @@ impl Channels {
     }
 
     /// Closes a listener on this port whose client was killed: a living one asks again as soon as a call is over.
-    async fn free_port(&self, sandbox: SandboxId, port: u16) {
+    async fn free_port(&self, sandbox: InstanceId, port: u16) {
         let listener = || {
             self.lock()
                 .get(&sandbox)?
@@ -111,13 +111,13 @@ impl Channels {
         }
     }
 
-    fn is_full(&self, sandbox: SandboxId) -> bool {
+    fn is_full(&self, sandbox: InstanceId) -> bool {
         self.lock().entry(sandbox).or_default().len() >= OPEN_MAX
     }
 
     fn add(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         Opened { socket, outcome }: Opened,
         listens: Option<u16>,
     ) -> Result<ChannelAnswer, NodeError> {
@@ -143,7 +143,7 @@ impl Channels {
 
     fn socket(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         number: u64,
         reads: bool,
     ) -> Result<Arc<AsyncFd<OwnedFd>>, NodeError> {
@@ -180,7 +180,7 @@ fn broken(e: io::Error) -> NodeError {
 /// Carries a call out.
 pub(crate) async fn call(
     shared: Arc<Shared>,
-    sandbox: SandboxId,
+    sandbox: InstanceId,
     call: ChannelCall,
 ) -> Result<ChannelAnswer, NodeError> {
     let all = &shared.channels;
@@ -240,7 +240,7 @@ pub(crate) async fn call(
     }
 }
 
-fn open(shared: &Shared, sandbox: SandboxId, to: Endpoint) -> Result<ChannelAnswer, NodeError> {
+fn open(shared: &Shared, sandbox: InstanceId, to: Endpoint) -> Result<ChannelAnswer, NodeError> {
     let spec = running(shared, sandbox)?;
     if shared.channels.is_full(sandbox) {
         return Err(Rejection::retryable(

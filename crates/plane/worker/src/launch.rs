@@ -11,7 +11,7 @@ use prism_runtime::{
 use prism_spec::{
     ImageRef, IsolationSpec, JobSpec, SandboxSpec, TaskCommand, VolumeSpec, of_its_share,
 };
-use prism_types::{Bytes, Env, JobId, Resources, RunId, SandboxId, TaskRef};
+use prism_types::{Bytes, Env, InstanceId, JobId, Resources, RunId, TaskRef};
 
 use crate::{Config, PlainInstead, inputs};
 
@@ -47,7 +47,7 @@ pub(crate) fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
 }
 
 /// Where the output of a sandbox's exec is kept.
-pub(crate) fn exec_logs(data_dir: &Path, sandbox: SandboxId, exec: &str) -> PathBuf {
+pub(crate) fn exec_logs(data_dir: &Path, sandbox: InstanceId, exec: &str) -> PathBuf {
     data_dir.join("logs").join(sandbox.to_string()).join(exec)
 }
 
@@ -302,7 +302,7 @@ pub(crate) fn disk_of(spec: &SandboxSpec) -> Bytes {
 pub(crate) fn sandbox(
     config: &Config,
     files: &dyn HostFiles,
-    id: SandboxId,
+    id: InstanceId,
     spec: &SandboxSpec,
 ) -> Result<Launch, RuntimeError> {
     let run = RunId::sandbox(id);
@@ -340,7 +340,7 @@ pub(crate) fn sandbox(
 /// The environment of an exec: a path and a home, then what the image and the sandbox set, then what the caller sets.
 pub(crate) fn exec_env(
     shared: &crate::session::Shared,
-    id: SandboxId,
+    id: InstanceId,
     spec: &SandboxSpec,
     own: Vec<(String, String)>,
     has_user: bool,

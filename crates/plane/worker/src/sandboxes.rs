@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use prism_protocol::{ExecInfo, ExecRequest};
 use prism_spec::SandboxSpec;
-use prism_types::{RunId, RunReport, SandboxId, TimeMs};
+use prism_types::{InstanceId, RunId, RunReport, TimeMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -27,9 +27,9 @@ pub(crate) use readers::Readers;
 /// What a run id of a sandbox or an exec stands for.
 pub(crate) enum Run {
     /// A sandbox.
-    Sandbox(SandboxId),
+    Sandbox(InstanceId),
     /// An exec in one.
-    Exec(SandboxId, String),
+    Exec(InstanceId, String),
 }
 
 /// Reads a run id as a sandbox's or an exec's.
@@ -74,11 +74,11 @@ impl ExecRecord {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Record {
     /// A sandbox came.
-    Sandbox(SandboxId, SandboxSpec),
+    Sandbox(InstanceId, SandboxSpec),
     /// It is gone, with its execs.
-    Gone(SandboxId),
+    Gone(InstanceId),
     /// An exec, as it is from here on.
-    Exec(SandboxId, ExecRecord),
+    Exec(InstanceId, ExecRecord),
 }
 
 #[derive(Debug)]
@@ -110,16 +110,16 @@ pub(crate) struct Table {
 
 #[derive(Debug)]
 struct Held {
-    sandboxes: BTreeMap<SandboxId, Sandbox>,
+    sandboxes: BTreeMap<InstanceId, Sandbox>,
     /// Removed ones whose commands may still be read to their end, and since when.
-    removed: BTreeMap<SandboxId, (Instant, Sandbox)>,
+    removed: BTreeMap<InstanceId, (Instant, Sandbox)>,
     journal: Journal,
     /// Whether a sandbox came since the journal was synced.
     unsynced: bool,
 }
 
 impl Held {
-    fn exec(&self, id: SandboxId, exec: &str) -> Option<&watch::Sender<ExecRecord>> {
+    fn exec(&self, id: InstanceId, exec: &str) -> Option<&watch::Sender<ExecRecord>> {
         let removed = || self.removed.get(&id).map(|(_, sandbox)| sandbox);
         self.sandboxes.get(&id).or_else(removed)?.execs.get(exec)
     }
@@ -148,7 +148,7 @@ impl Table {
     /// Reads the table from disk.
     pub(crate) fn load(dir: &Path) -> io::Result<Self> {
         let (journal, records) = Journal::open(&dir.join("journal"))?;
-        let mut sandboxes: BTreeMap<SandboxId, Sandbox> = BTreeMap::new();
+        let mut sandboxes: BTreeMap<InstanceId, Sandbox> = BTreeMap::new();
         for record in records {
             match record {
                 Record::Sandbox(id, spec) => {
@@ -191,7 +191,7 @@ impl Table {
     }
 
     /// Takes in a new sandbox, or a stopped one that starts again. Blocking.
-    pub(crate) fn add(&self, id: SandboxId, spec: SandboxSpec) -> io::Result<()> {
+    pub(crate) fn add(&self, id: InstanceId, spec: SandboxSpec) -> io::Result<()> {
         let mut held = self.lock();
         if let Some(known) = held.sandboxes.get_mut(&id) {
             known.phase = Phase::Live;
@@ -204,14 +204,14 @@ impl Table {
     }
 
     /// Notes that a sandbox runs.
-    pub(crate) fn running(&self, id: SandboxId, since: TimeMs) {
+    pub(crate) fn running(&self, id: InstanceId, since: TimeMs) {
         if let Some(s) = self.lock().sandboxes.get_mut(&id) {
             s.running = Some(since);
         }
     }
 
     /// The spec of a sandbox, and since when it runs.
-    pub(crate) fn get(&self, id: SandboxId) -> Option<(SandboxSpec, Option<TimeMs>)> {
+    pub(crate) fn get(&self, id: InstanceId) -> Option<(SandboxSpec, Option<TimeMs>)> {
         self.lock()
             .sandboxes
             .get(&id)
@@ -219,12 +219,12 @@ impl Table {
     }
 
     /// Whether a sandbox runs or is about to.
-    pub(crate) fn holds(&self, id: SandboxId) -> bool {
+    pub(crate) fn holds(&self, id: InstanceId) -> bool {
         self.phase(id).is_some_and(Phase::runs)
     }
 
     /// Ids of all that do.
-    pub(crate) fn ids(&self) -> Vec<SandboxId> {
+    pub(crate) fn ids(&self) -> Vec<InstanceId> {
         self.those(Phase::runs)
     }
 
@@ -236,7 +236,7 @@ impl Table {
     /// Takes an exec in, or finds the one with its id. The flag says whether it is new. Blocking.
     pub(crate) fn add_exec(
         &self,
-        id: SandboxId,
+        id: InstanceId,
         request: &ExecRequest,
         now: TimeMs,
     ) -> io::Result<Option<(bool, watch::Receiver<ExecRecord>)>> {
@@ -262,12 +262,12 @@ impl Table {
     }
 
     /// Watches an exec.
-    pub(crate) fn exec(&self, id: SandboxId, exec: &str) -> Option<watch::Receiver<ExecRecord>> {
+    pub(crate) fn exec(&self, id: InstanceId, exec: &str) -> Option<watch::Receiver<ExecRecord>> {
         self.lock().exec(id, exec).map(watch::Sender::subscribe)
     }
 
     /// Every exec of a sandbox, oldest first.
-    pub(crate) fn execs(&self, id: SandboxId) -> Option<Vec<ExecRecord>> {
+    pub(crate) fn execs(&self, id: InstanceId) -> Option<Vec<ExecRecord>> {
         let mut all: Vec<ExecRecord> = self
             .lock()
             .sandboxes
@@ -281,7 +281,7 @@ impl Table {
     }
 
     /// Notes that an exec runs.
-    pub(crate) fn exec_started(&self, id: SandboxId, exec: &str, at: TimeMs) {
+    pub(crate) fn exec_started(&self, id: InstanceId, exec: &str, at: TimeMs) {
         if let Some(sender) = self
             .lock()
             .sandboxes
@@ -294,7 +294,12 @@ impl Table {
 
     /// Notes that an exec is over; its record is on disk when this returns. Blocking. With an error only those who wait for it
     /// know; the runtime, which must not forget it then, tells of it again.
-    pub(crate) fn exec_over(&self, id: SandboxId, exec: &str, report: RunReport) -> io::Result<()> {
+    pub(crate) fn exec_over(
+        &self,
+        id: InstanceId,
+        exec: &str,
+        report: RunReport,
+    ) -> io::Result<()> {
         let mut held = self.lock();
         let Some(sender) = held.exec(id, exec) else {
             return Ok(());

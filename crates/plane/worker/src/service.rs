@@ -12,7 +12,7 @@ use prism_protocol::{
     LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
 use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError};
-use prism_types::{FailureCause, Millis, Reason, Rejection, RunId, SandboxId};
+use prism_types::{FailureCause, InstanceId, Millis, Reason, Rejection, RunId};
 
 use crate::launch;
 use crate::sandboxes::{ExecRecord, Phase};
@@ -108,7 +108,7 @@ impl Service {
     /// Blocking work inside a sandbox that must be running.
     fn inside<T: Send + 'static>(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         work: impl FnOnce(&Shared, &RunId) -> Result<T, RuntimeError> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, NodeError>> {
         self.blocking(move |shared| {
@@ -119,7 +119,7 @@ impl Service {
 
     async fn start_exec(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         request: ExecRequest,
     ) -> Result<ExecInfo, NodeError> {
         check_exec(&request)?;
@@ -173,7 +173,7 @@ impl Service {
     }
 }
 
-fn gone(sandbox: SandboxId) -> NodeError {
+fn gone(sandbox: InstanceId) -> NodeError {
     Rejection::new(
         Reason::WrongState,
         format!("sandbox {sandbox} is no longer running"),
@@ -182,7 +182,7 @@ fn gone(sandbox: SandboxId) -> NodeError {
 
 pub(crate) fn running(
     shared: &Shared,
-    sandbox: SandboxId,
+    sandbox: InstanceId,
 ) -> Result<prism_spec::SandboxSpec, NodeError> {
     match shared.table.get(sandbox) {
         Some((spec, Some(_))) => Ok(spec),
@@ -248,7 +248,7 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
 
 fn launch_exec(
     shared: &Shared,
-    sandbox: SandboxId,
+    sandbox: InstanceId,
     run: RunId,
     request: ExecRequest,
 ) -> Result<(), NodeError> {
@@ -279,13 +279,13 @@ fn launch_exec(
 type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
 
 impl NodeRpc for Service {
-    fn exec(&self, sandbox: SandboxId, exec: ExecRequest) -> Answer<'_, ExecInfo> {
+    fn exec(&self, sandbox: InstanceId, exec: ExecRequest) -> Answer<'_, ExecInfo> {
         Box::pin(self.start_exec(sandbox, exec))
     }
 
     fn exec_info(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
     ) -> Answer<'_, ExecInfo> {
@@ -306,7 +306,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn execs(&self, sandbox: SandboxId) -> Answer<'_, Vec<ExecInfo>> {
+    fn execs(&self, sandbox: InstanceId) -> Answer<'_, Vec<ExecInfo>> {
         let found = self.shared.table.execs(sandbox);
         let found =
             found.ok_or_else(|| not_found(format!("there is no sandbox {sandbox} on this node")));
@@ -315,7 +315,7 @@ impl NodeRpc for Service {
 
     fn exec_input(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         data: Blob,
         eof: bool,
@@ -339,7 +339,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn exec_signal(&self, sandbox: SandboxId, exec: String, signal: i32) -> Answer<'_, ()> {
+    fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> Answer<'_, ()> {
         self.blocking(move |s| {
             s.runtime
                 .signal(&exec_run(sandbox, &exec)?, signal)
@@ -349,7 +349,7 @@ impl NodeRpc for Service {
 
     fn exec_resize(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         rows: u16,
         columns: u16,
@@ -374,7 +374,7 @@ impl NodeRpc for Service {
 
     fn file_read(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         offset: u64,
         max: usize,
@@ -391,7 +391,7 @@ impl NodeRpc for Service {
 
     fn file_write(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         path: String,
         data: Blob,
         mode: u32,
@@ -407,29 +407,29 @@ impl NodeRpc for Service {
         })
     }
 
-    fn file_list(&self, sandbox: SandboxId, path: String) -> Answer<'_, Vec<FileEntry>> {
+    fn file_list(&self, sandbox: InstanceId, path: String) -> Answer<'_, Vec<FileEntry>> {
         self.inside(sandbox, move |s, id| {
             Ok(s.files.list(id, &path)?.into_iter().map(entry).collect())
         })
     }
 
-    fn file_stat(&self, sandbox: SandboxId, path: String) -> Answer<'_, FileEntry> {
+    fn file_stat(&self, sandbox: InstanceId, path: String) -> Answer<'_, FileEntry> {
         self.inside(sandbox, move |s, id| s.files.stat(id, &path).map(entry))
     }
 
-    fn file_mkdir(&self, sandbox: SandboxId, path: String) -> Answer<'_, ()> {
+    fn file_mkdir(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
         self.inside(sandbox, move |s, id| s.files.mkdir(id, &path))
     }
 
-    fn file_remove(&self, sandbox: SandboxId, path: String) -> Answer<'_, ()> {
+    fn file_remove(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
         self.inside(sandbox, move |s, id| s.files.remove(id, &path))
     }
 
-    fn snapshot(&self, sandbox: SandboxId) -> Answer<'_, SnapshotInfo> {
+    fn snapshot(&self, sandbox: InstanceId) -> Answer<'_, SnapshotInfo> {
         self.blocking(move |s| Ok(snapshots::take(s, sandbox, None)?.info))
     }
 
-    fn snapshots(&self, sandbox: Option<SandboxId>) -> Answer<'_, Vec<SnapshotInfo>> {
+    fn snapshots(&self, sandbox: Option<InstanceId>) -> Answer<'_, Vec<SnapshotInfo>> {
         self.blocking(move |s| {
             let all = snapshots::list(s)?
                 .into_iter()
@@ -449,11 +449,11 @@ impl NodeRpc for Service {
         })
     }
 
-    fn channel(&self, sandbox: SandboxId, call: ChannelCall) -> Answer<'_, ChannelAnswer> {
+    fn channel(&self, sandbox: InstanceId, call: ChannelCall) -> Answer<'_, ChannelAnswer> {
         Box::pin(crate::channels::call(self.shared.clone(), sandbox, call))
     }
 
-    fn is_stopped(&self, sandbox: SandboxId) -> Answer<'_, bool> {
+    fn is_stopped(&self, sandbox: InstanceId) -> Answer<'_, bool> {
         self.blocking(move |s| {
             let scratch = launch::scratch(&s.config.data_dir, &RunId::sandbox(sandbox));
             match s.table.phase(sandbox) {
@@ -493,6 +493,6 @@ impl NodeRpc for Service {
     }
 }
 
-fn exec_run(sandbox: SandboxId, exec: &str) -> Result<RunId, NodeError> {
+fn exec_run(sandbox: InstanceId, exec: &str) -> Result<RunId, NodeError> {
     RunId::exec(sandbox, exec).map_err(|e| Rejection::new(Reason::Invalid, e.to_string()))
 }

@@ -122,7 +122,7 @@ pub struct Worker {
     /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
     unwanted: BTreeSet<TaskRef>,
     /// Sandboxes that were not to run as the session began, until it is said whose files stay.
-    unclaimed: BTreeSet<prism_types::SandboxId>,
+    unclaimed: BTreeSet<prism_types::InstanceId>,
     /// Whether some of them were not named then.
     has_unknown: bool,
     /// Those that held as this session began.
@@ -302,7 +302,7 @@ impl Worker {
         self.shared.gpus.keep_only(|run| live.contains(run));
         let is_held = |id| {
             tasks().any(|task| task.job.0 == id)
-                || live.contains(RunId::sandbox(prism_types::SandboxId(id)).as_str())
+                || live.contains(RunId::sandbox(prism_types::InstanceId(id)).as_str())
         };
         staging::secrets::keep_only(self.shared.config.node, is_held);
         let store = staging::store(&self.shared.config);

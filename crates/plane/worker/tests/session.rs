@@ -11,7 +11,7 @@ use prism_runtime::{BootMs, RunEvent};
 use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::{JobSpec, parse_file, parse_sandbox_wire};
 use prism_types::{
-    ExitStatus, JobId, LEASE_KILL, Millis, Name, NodeId, RunId, RunReport, SandboxId, StopCause,
+    ExitStatus, InstanceId, JobId, LEASE_KILL, Millis, Name, NodeId, RunId, RunReport, StopCause,
     TaskRef, TimeMs,
 };
 use prism_worker::{Config, Worker, WorkerError};
@@ -264,7 +264,7 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
         sandboxes: Vec::new(),
     };
     control.to_worker.try_send(nothing).unwrap();
-    let [first, second] = [1, 2].map(|n| SandboxId::new(n, 7));
+    let [first, second] = [1, 2].map(|n| InstanceId::new(n, 7));
     let spec = Arc::new(parse_sandbox_wire(b"{}").unwrap());
     for id in [first, second] {
         let order = ToWorker::SandboxStart(vec![(id, spec.clone())]);

@@ -9,7 +9,7 @@ use harness::{Server, server};
 use lossy::{Lossy, Rule};
 use prism_api::{ExecBody, JobKind, Role, SandboxCreate, Stream, TokenCreate};
 use prism_client::{Client, ClientError, EventsQuery, ExecOutput, ListQuery, LogsQuery};
-use prism_types::{JobState, Outcome, Reason, SandboxState};
+use prism_types::{InstanceState, JobState, Outcome, Reason};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -303,7 +303,7 @@ async fn sandboxes_run_programs() {
         .create(&boxed("box"), true)
         .await
         .unwrap();
-    assert_eq!(made.status, SandboxState::Running);
+    assert_eq!(made.status, InstanceState::Running);
     let mut stream = client
         .sandboxes()
         .exec_stream("box", &argv(&["say", "out", "err", "4"]))

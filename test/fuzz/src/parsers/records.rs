@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use prism_protocol::{AssignedTask, JobBundle, ToControl, ToWorker};
 use prism_spec::{WireKind, parse_sandbox_wire, parse_wire};
-use prism_state::{Command, DataFormat, Role, State, Submission, decide, decode_event, decode_results};
+use prism_state::{
+    Command, DataFormat, Role, State, Submission, decide, decode_event, decode_results,
+};
 use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
-use prism_types::{JobId, SandboxId, TaskRef, TimeMs, TokenId};
+use prism_types::{InstanceId, JobId, TaskRef, TimeMs, TokenId};
 
 use super::{Feed, Parser, said};
 
@@ -41,7 +43,7 @@ fn messages() -> Vec<Vec<u8>> {
         bundle.ok().map(|b| ToWorker::Job(Box::new(b))),
         sandbox
             .ok()
-            .map(|s| ToWorker::SandboxStart(vec![(SandboxId::new(1, 2), Arc::new(s))])),
+            .map(|s| ToWorker::SandboxStart(vec![(InstanceId::new(1, 2), Arc::new(s))])),
         Some(ToWorker::Assign {
             job,
             lanes: 4,

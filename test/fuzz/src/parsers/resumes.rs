@@ -4,7 +4,7 @@ use prism_protocol::Holding;
 use prism_protocol::resume::{
     BUCKETS_MAX, Compared, Difference, Holdings, Item, Phase, Sum, Summary, Told, compare,
 };
-use prism_types::{JobId, SandboxId, TaskRef, TimeMs};
+use prism_types::{InstanceId, JobId, TaskRef, TimeMs};
 
 use super::{Feed, Parser};
 
@@ -20,7 +20,7 @@ fn told() -> Told {
     let tasks = (0..300).map(|n| (task(n), Holding::Running(TimeMs(5))));
     let holdings = Holdings {
         tasks: tasks.collect(),
-        sandboxes: vec![(SandboxId::new(1, 3), None)],
+        sandboxes: vec![(InstanceId::new(1, 3), None)],
         jobs: vec![(JobId::new(1, 2), 4)],
     };
     Told::new([7; 16], holdings)

@@ -14,7 +14,7 @@ use prism_protocol::{
     Hello, Holding, NodeRpc, Readings, Resume, TaskOutcome, ToControl, ToWorker, pair,
 };
 use prism_transport::{SessionMessage, carry_control, carry_worker};
-use prism_types::{Id, JobId, NodeId, RunReport, SandboxId, TimeMs, named};
+use prism_types::{Id, InstanceId, JobId, NodeId, RunReport, TimeMs, named};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::runtime::{Builder, Runtime};
@@ -121,7 +121,7 @@ fn of_worker() -> Vec<Vec<u8>> {
         buckets: vec![0, 3],
         holdings: Holdings {
             tasks: vec![(super::records::task(), Holding::Waiting)],
-            sandboxes: vec![(SandboxId::new(1, 2), None)],
+            sandboxes: vec![(InstanceId::new(1, 2), None)],
             jobs: vec![(JobId::new(1, 2), 4)],
         },
     }));
@@ -181,7 +181,7 @@ fn session() -> Feed {
 }
 
 fn named_calls() -> Vec<Vec<u8>> {
-    let id = SandboxId::new(1, 2);
+    let id = InstanceId::new(1, 2);
     let calls = [
         json!({"Execs": {"sandbox": id}}),
         json!({"FileRead": {"sandbox": id, "path": "a/b", "offset": 0, "max": 64}}),
@@ -200,7 +200,7 @@ fn named_calls() -> Vec<Vec<u8>> {
 
 fn calls() -> Vec<Vec<u8>> {
     // Calls by their place in the protocol, with a sandbox and a few fields behind.
-    let id = postcard::to_stdvec(&SandboxId::new(1, 2)).unwrap_or_default();
+    let id = postcard::to_stdvec(&InstanceId::new(1, 2)).unwrap_or_default();
     let call = |number: u8, fields: &[u8]| {
         let body = [&[number][..], &id, fields].concat();
         part(2, true, number, &body)
@@ -211,7 +211,7 @@ fn calls() -> Vec<Vec<u8>> {
         ToWorker::Compare(vec![[8; 16]; 5]),
         ToWorker::Unwanted {
             tasks: vec![super::records::task()],
-            sandboxes: vec![SandboxId::new(1, 2)],
+            sandboxes: vec![InstanceId::new(1, 2)],
         },
         ToWorker::Recall(JobId::new(1, 2)),
     ];

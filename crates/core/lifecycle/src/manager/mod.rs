@@ -5,7 +5,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{BootMs, Millis, SandboxId};
+use prism_types::{BootMs, InstanceId, Millis};
 
 use crate::instance::ManagedInstance;
 use crate::{Effect, Input, NodeTime, ObservedRun, SavedInstance};
@@ -17,8 +17,8 @@ pub use views::ExecAdmission;
 /// The lifecycle state of all instances on one node.
 #[derive(Debug)]
 pub struct InstanceManager {
-    instances: BTreeMap<SandboxId, Box<ManagedInstance>>,
-    timers: BTreeSet<(BootMs, SandboxId)>,
+    instances: BTreeMap<InstanceId, Box<ManagedInstance>>,
+    timers: BTreeSet<(BootMs, InstanceId)>,
     session: LeaderSession,
     default_grace: Millis,
     /// Effects of the current step.
@@ -41,7 +41,7 @@ impl InstanceManager {
     pub fn recover(
         default_grace: Millis,
         records: impl IntoIterator<Item = SavedInstance>,
-        mut observed: BTreeMap<SandboxId, ObservedRun>,
+        mut observed: BTreeMap<InstanceId, ObservedRun>,
         now: NodeTime,
     ) -> (Self, Vec<Effect>) {
         let mut manager = Self::new(default_grace);
@@ -92,7 +92,7 @@ impl InstanceManager {
 
     fn on_tick(&mut self, now: NodeTime) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= now.boot);
-        let due: Vec<SandboxId> = due.map(|(_, id)| *id).collect();
+        let due: Vec<InstanceId> = due.map(|(_, id)| *id).collect();
         for id in due {
             self.update(id, now, |_| {});
         }
@@ -104,7 +104,7 @@ impl InstanceManager {
     }
 
     /// Changes an instance, if it exists, and collects the effects that follow.
-    fn update(&mut self, id: SandboxId, now: NodeTime, change: impl FnOnce(&mut ManagedInstance)) {
+    fn update(&mut self, id: InstanceId, now: NodeTime, change: impl FnOnce(&mut ManagedInstance)) {
         let Some(instance) = self.instances.get_mut(&id) else {
             return;
         };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::InstanceOrder;
-use prism_types::{DesiredState, InstancePhase, InstanceStatus, RunReport, SandboxId};
+use prism_types::{DesiredState, InstanceId, InstancePhase, InstanceStatus, RunReport};
 
 use super::InstanceManager;
 use crate::{Effect, NodeTime, SavedInstance};
@@ -24,15 +24,15 @@ pub(crate) enum SessionState {
 pub(super) struct LeaderSession {
     pub(super) state: SessionState,
     /// Instances outside the wanted list, until the kept list arrives.
-    unclaimed: BTreeSet<SandboxId>,
+    unclaimed: BTreeSet<InstanceId>,
     /// Instances in neither list.
-    pub(super) unknown: BTreeSet<SandboxId>,
+    pub(super) unknown: BTreeSet<InstanceId>,
     /// Last ordered generation of instances without a record, so that a late order cannot start them.
-    tombstones: BTreeMap<SandboxId, u64>,
+    tombstones: BTreeMap<InstanceId, u64>,
 }
 
 impl LeaderSession {
-    pub(super) fn add_tombstone(&mut self, id: SandboxId, generation: u64) {
+    pub(super) fn add_tombstone(&mut self, id: InstanceId, generation: u64) {
         if self.tombstones.len() >= MAX_TOMBSTONES {
             self.tombstones.pop_first();
         }
@@ -52,9 +52,9 @@ impl InstanceManager {
         }
     }
 
-    pub(super) fn on_wanted(&mut self, wanted: &BTreeSet<SandboxId>, now: NodeTime) {
+    pub(super) fn on_wanted(&mut self, wanted: &BTreeSet<InstanceId>, now: NodeTime) {
         self.session.state = SessionState::Open;
-        let ids: Vec<SandboxId> = self.instances.keys().copied().collect();
+        let ids: Vec<InstanceId> = self.instances.keys().copied().collect();
         let mut unclaimed = BTreeSet::new();
         for id in ids {
             self.update(id, now, |instance| {
@@ -67,7 +67,7 @@ impl InstanceManager {
         self.session.unclaimed = unclaimed;
     }
 
-    pub(super) fn on_kept(&mut self, kept: &[SandboxId]) {
+    pub(super) fn on_kept(&mut self, kept: &[InstanceId]) {
         let mut unknown = std::mem::take(&mut self.session.unclaimed);
         for id in kept {
             unknown.remove(id);
@@ -80,7 +80,7 @@ impl InstanceManager {
         self.session.unknown = unknown;
     }
 
-    pub(super) fn on_unknown_expired(&mut self, id: SandboxId, now: NodeTime) {
+    pub(super) fn on_unknown_expired(&mut self, id: InstanceId, now: NodeTime) {
         if self.session.unknown.remove(&id) {
             self.update(id, now, |instance| {
                 instance.record.desired = DesiredState::Deleted
@@ -106,7 +106,7 @@ impl InstanceManager {
     }
 
     /// Generation of this session's last accepted order for an instance, or 0.
-    fn ordered_generation(&self, id: SandboxId) -> u64 {
+    fn ordered_generation(&self, id: InstanceId) -> u64 {
         match self.instances.get(&id) {
             Some(instance) if instance.ordered => instance.record.generation,
             _ => self.session.tombstones.get(&id).copied().unwrap_or(0),

@@ -1,6 +1,6 @@
 //! Read access for the session greeting, exec admission, heartbeats and journal compaction.
 
-use prism_types::{InstancePhase, InstanceStatus, SandboxId};
+use prism_types::{InstanceId, InstancePhase, InstanceStatus};
 
 use super::InstanceManager;
 use crate::SavedInstance;
@@ -20,7 +20,7 @@ pub enum ExecAdmission {
 
 impl InstanceManager {
     /// The record of an instance.
-    pub fn record(&self, id: SandboxId) -> Option<&SavedInstance> {
+    pub fn record(&self, id: InstanceId) -> Option<&SavedInstance> {
         self.instances.get(&id).map(|instance| &instance.record)
     }
 
@@ -36,7 +36,7 @@ impl InstanceManager {
 
     /// The contents of the session greeting: active instances, and exits that the leader may have
     /// missed. The status is `None` while the first run is starting.
-    pub fn holdings(&self) -> Vec<(SandboxId, Option<InstanceStatus>)> {
+    pub fn holdings(&self) -> Vec<(InstanceId, Option<InstanceStatus>)> {
         self.records()
             .filter(|record| record.is_active() || record.exit_unconfirmed)
             .map(|record| (record.id, record.status()))
@@ -44,7 +44,7 @@ impl InstanceManager {
     }
 
     /// Whether an instance can take an exec or a file request.
-    pub fn admission(&self, id: SandboxId) -> ExecAdmission {
+    pub fn admission(&self, id: InstanceId) -> ExecAdmission {
         match self.record(id).map(|record| record.phase.as_ref()) {
             Some(Some(InstancePhase::Running { .. })) => ExecAdmission::Running,
             Some(None | Some(InstancePhase::Backoff { .. })) => ExecAdmission::Starting,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_types::{DesiredState, SandboxId};
+use prism_types::{DesiredState, InstanceId};
 use serde::{Deserialize, Serialize};
 
 use super::InstanceSpec;
@@ -11,7 +11,7 @@ use super::InstanceSpec;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceOrder {
     /// The instance.
-    pub id: SandboxId,
+    pub id: InstanceId,
     /// Raised with each change of `desired`. Generation 0 is unversioned and always current.
     #[serde(default)]
     pub generation: u64,

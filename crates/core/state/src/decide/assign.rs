@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_spec::{Chooser, IsolationSpec};
-use prism_types::{JobState, NodeId, Reason, SandboxId, SandboxState, TaskState};
+use prism_types::{InstanceId, InstanceState, JobState, NodeId, Reason, TaskState};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
@@ -132,9 +132,9 @@ fn mark_running(d: &mut Draft<'_>, p: &Placement) {
     }
 }
 
-fn place_sandbox(d: &mut Draft<'_>, id: SandboxId, node: NodeId) -> bool {
+fn place_sandbox(d: &mut Draft<'_>, id: InstanceId, node: NodeId) -> bool {
     let sandbox = d.state.sandboxes.get(&id);
-    let Some(sandbox) = sandbox.filter(|s| s.state == SandboxState::Pending) else {
+    let Some(sandbox) = sandbox.filter(|s| s.state == InstanceState::Pending) else {
         return false;
     };
     let twice = d
@@ -178,7 +178,7 @@ pub(super) fn put_sandbox(
     d.use_resources(&spec.namespace, &more);
     d.set_reserved(node, reserved);
     d.changes.push(Change::Sandbox(SandboxRecord {
-        state: SandboxState::Starting,
+        state: InstanceState::Starting,
         node: Some(node_id),
         ..sandbox.clone()
     }));

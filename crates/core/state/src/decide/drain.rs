@@ -113,7 +113,7 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
     let why = format!("its node {} was drained", node.record.name);
     for id in &node.sandboxes {
         let living = d.state.sandboxes.get(id);
-        if let Some(living) = living.filter(|s| s.state != prism_types::SandboxState::Stopping) {
+        if let Some(living) = living.filter(|s| s.state != prism_types::InstanceState::Stopping) {
             sandbox::stop(d, living, Some(Reason::Cancelled), &why);
         }
     }

@@ -4,7 +4,9 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::iter::{Peekable, Rev};
 
-use prism_types::{Bytes, JobId, JobState, Millis, Name, Rejection, SandboxId, TimeMs, fair_limit};
+use prism_types::{
+    Bytes, InstanceId, JobId, JobState, Millis, Name, Rejection, TimeMs, fair_limit,
+};
 
 use super::draft::Draft;
 use super::{remove, token};
@@ -80,7 +82,7 @@ fn words(rule: Retention) -> String {
 }
 
 /// Keeps when and why a node has removed a snapshot.
-pub(super) fn note(d: &mut Draft<'_>, sandbox: SandboxId, record: &RemovedRecord) -> Reply {
+pub(super) fn note(d: &mut Draft<'_>, sandbox: InstanceId, record: &RemovedRecord) -> Reply {
     if d.state.namespace(&record.namespace).is_some() {
         d.changes.push(Change::Removed(record.clone()));
         let (subject, message) = (Subject::Sandbox(sandbox), record.rejection().message);

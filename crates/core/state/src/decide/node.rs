@@ -1,6 +1,6 @@
 //! Handles node registration, leases, cordons and removal, and the work on lost nodes.
 
-use prism_types::{Id, NodeId, NodeNo, NodeState, Reason, Rejection, Resources, SandboxState};
+use prism_types::{Id, InstanceState, NodeId, NodeNo, NodeState, Reason, Rejection, Resources};
 
 use super::draft::Draft;
 use super::task::{GiveBack, give_back};
@@ -162,7 +162,7 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
         super::sandbox::end(
             d,
             sandbox,
-            SandboxState::Failed,
+            InstanceState::Failed,
             Some(Reason::NoPlacement),
             why,
         );
@@ -233,8 +233,8 @@ pub(super) fn lose(d: &mut Draft<'_>, node: &Node) {
             continue;
         };
         let (state, reason) = match sandbox.state {
-            SandboxState::Stopping => (SandboxState::Stopped, sandbox.reason),
-            _ => (SandboxState::Failed, Some(Reason::Lost)),
+            InstanceState::Stopping => (InstanceState::Stopped, sandbox.reason),
+            _ => (InstanceState::Failed, Some(Reason::Lost)),
         };
         let why = format!("its node {} is offline", node.record.name);
         super::sandbox::end(d, sandbox, state, reason, why);

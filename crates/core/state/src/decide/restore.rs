@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{NodeNo, Outcome, Reason, Rejection, SandboxState, TimeMs};
+use prism_types::{InstanceState, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::Draft;
 use super::node::lose;
@@ -208,8 +208,8 @@ impl Work {
                     node.record.name, of.cluster
                 );
                 let (state, reason) = match sandbox.state {
-                    SandboxState::Stopping => (SandboxState::Stopped, sandbox.reason),
-                    _ => (SandboxState::Failed, Some(Reason::Lost)),
+                    InstanceState::Stopping => (InstanceState::Stopped, sandbox.reason),
+                    _ => (InstanceState::Failed, Some(Reason::Lost)),
                 };
                 super::sandbox::end(&mut draft, sandbox, state, reason, why);
             }

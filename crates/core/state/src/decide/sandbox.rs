@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use prism_spec::SandboxSpec;
 use prism_types::{
-    FailureCause, NodeId, NodeState, Reason, Rejection, SandboxId, SandboxState, TimeMs,
+    FailureCause, InstanceId, InstanceState, NodeId, NodeState, Reason, Rejection, TimeMs,
 };
 
 use super::draft::Draft;
@@ -23,7 +23,7 @@ const SANDBOXES_MAX: usize = 100_000;
 
 pub(super) fn create(
     d: &mut Draft<'_>,
-    id: SandboxId,
+    id: InstanceId,
     spec: &Arc<SandboxSpec>,
     on: Option<NodeId>,
 ) -> Result<Reply, Rejection> {
@@ -44,7 +44,7 @@ pub(super) fn create(
     let record = SandboxRecord {
         id,
         spec: Arc::clone(spec),
-        state: SandboxState::Pending,
+        state: InstanceState::Pending,
         node: None,
         created: d.now,
         started: None,
@@ -118,11 +118,11 @@ fn place_by_files(
 }
 
 /// Ends its programs and keeps its files.
-pub(super) fn park(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
+pub(super) fn park(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     match sandbox.state {
-        SandboxState::Running => stop(d, sandbox, None, "stopped by request"),
-        SandboxState::Pending | SandboxState::Starting => {
+        InstanceState::Running => stop(d, sandbox, None, "stopped by request"),
+        InstanceState::Pending | InstanceState::Starting => {
             return Err(wrong_state(
                 sandbox,
                 "only a running sandbox can be stopped",
@@ -134,10 +134,10 @@ pub(super) fn park(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection>
 }
 
 /// Starts one again whose files were kept. If its time is over it gets as much as at first.
-pub(super) fn start(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
+pub(super) fn start(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     let node = match (sandbox.state, sandbox.node) {
-        (SandboxState::Stopping, _) => {
+        (InstanceState::Stopping, _) => {
             return Err(wrong_state(sandbox, "start it after it has stopped"));
         }
         (state, _) if !state.is_final() => return Ok(Reply::Ok),
@@ -228,12 +228,12 @@ pub(super) fn forget(d: &mut Draft<'_>, sandbox: &SandboxRecord) {
 pub(super) fn end(
     d: &mut Draft<'_>,
     sandbox: &SandboxRecord,
-    state: SandboxState,
+    state: InstanceState,
     reason: Option<Reason>,
     message: String,
 ) {
     let kind = match state {
-        SandboxState::Failed => "sandbox.failed",
+        InstanceState::Failed => "sandbox.failed",
         _ => "sandbox.stopped",
     };
     d.event(kind, Subject::Sandbox(sandbox.id), reason, message.clone());
@@ -254,7 +254,7 @@ pub(super) fn end(
     }));
 }
 
-fn tell_deleted(d: &mut Draft<'_>, id: SandboxId) {
+fn tell_deleted(d: &mut Draft<'_>, id: InstanceId) {
     d.event(
         "sandbox.deleted",
         Subject::Sandbox(id),
@@ -266,11 +266,11 @@ fn tell_deleted(d: &mut Draft<'_>, id: SandboxId) {
 /// Begins to end a sandbox; one that is not placed is over at once.
 pub(super) fn stop(d: &mut Draft<'_>, sandbox: &SandboxRecord, reason: Option<Reason>, why: &str) {
     let Some(node) = sandbox.node else {
-        return end(d, sandbox, SandboxState::Stopped, reason, why.to_owned());
+        return end(d, sandbox, InstanceState::Stopped, reason, why.to_owned());
     };
     let (id, deleted) = (sandbox.id, why == DELETED);
     d.changes.push(Change::Sandbox(SandboxRecord {
-        state: SandboxState::Stopping,
+        state: InstanceState::Stopping,
         reason,
         message: why.to_owned(),
         expires: sandbox
@@ -290,7 +290,7 @@ pub(super) fn stop(d: &mut Draft<'_>, sandbox: &SandboxRecord, reason: Option<Re
     });
 }
 
-pub(super) fn delete(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejection> {
+pub(super) fn delete(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     if sandbox.is_kept() {
         let reason = sandbox.reason.or(Some(Reason::Cancelled));
@@ -311,7 +311,7 @@ pub(super) fn delete(d: &mut Draft<'_>, id: SandboxId) -> Result<Reply, Rejectio
 
 pub(super) fn set_timeout(
     d: &mut Draft<'_>,
-    id: SandboxId,
+    id: InstanceId,
     until: Option<TimeMs>,
 ) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
@@ -327,7 +327,7 @@ pub(super) fn set_timeout(
     Ok(Reply::Ok)
 }
 
-fn known<'a>(d: &Draft<'a>, id: SandboxId) -> Result<&'a SandboxRecord, Rejection> {
+fn known<'a>(d: &Draft<'a>, id: InstanceId) -> Result<&'a SandboxRecord, Rejection> {
     let sandbox = d.state.sandboxes.get(&id);
     sandbox.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no sandbox {id}")))
 }
@@ -335,7 +335,7 @@ fn known<'a>(d: &Draft<'a>, id: SandboxId) -> Result<&'a SandboxRecord, Rejectio
 pub(super) fn report(
     d: &mut Draft<'_>,
     node: NodeId,
-    id: SandboxId,
+    id: InstanceId,
     status: &SandboxStatus,
 ) -> Reply {
     let known = d.state.sandboxes.get(&id);
@@ -348,14 +348,14 @@ pub(super) fn report(
 }
 
 fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatus) -> bool {
-    let stopping = sandbox.state == SandboxState::Stopping;
+    let stopping = sandbox.state == InstanceState::Stopping;
     match status {
         SandboxStatus::Running { at } => {
-            if sandbox.state != SandboxState::Starting {
+            if sandbox.state != InstanceState::Starting {
                 return false;
             }
             d.changes.push(Change::Sandbox(SandboxRecord {
-                state: SandboxState::Running,
+                state: InstanceState::Running,
                 started: Some(*at),
                 finished: None,
                 ..sandbox.clone()
@@ -365,19 +365,19 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
         }
         _ if stopping => {
             let (reason, message) = (sandbox.reason, sandbox.message.clone());
-            end(d, sandbox, SandboxState::Stopped, reason, message);
+            end(d, sandbox, InstanceState::Stopped, reason, message);
         }
         SandboxStatus::Exited(report) => match report.failure() {
             None => {
                 let message = "the sandbox exited".to_owned();
-                end(d, sandbox, SandboxState::Stopped, None, message);
+                end(d, sandbox, InstanceState::Stopped, None, message);
             }
             Some(Reason::Cancelled) => {
                 let message = "all work on its node was stopped".to_owned();
                 end(
                     d,
                     sandbox,
-                    SandboxState::Stopped,
+                    InstanceState::Stopped,
                     Some(Reason::Cancelled),
                     message,
                 );
@@ -388,13 +388,13 @@ fn take_report(d: &mut Draft<'_>, sandbox: &SandboxRecord, status: &SandboxStatu
                     true => format!("the sandbox failed: {reason}"),
                     false => format!("the sandbox failed: {reason}: {detail}"),
                 };
-                end(d, sandbox, SandboxState::Failed, Some(reason), message);
+                end(d, sandbox, InstanceState::Failed, Some(reason), message);
             }
         },
         SandboxStatus::Gone => {
             let message = "the sandbox is no longer running on its node".to_owned();
             let reason = Some(Reason::Lost);
-            end(d, sandbox, SandboxState::Failed, reason, message);
+            end(d, sandbox, InstanceState::Failed, reason, message);
         }
     }
     true

@@ -231,8 +231,8 @@ pub fn job_id(n: u64) -> JobId {
     JobId::new(n, 7)
 }
 
-pub fn sandbox_id(n: u64) -> SandboxId {
-    SandboxId::new(n, 9)
+pub fn sandbox_id(n: u64) -> InstanceId {
+    InstanceId::new(n, 9)
 }
 
 pub fn name(text: &str) -> Name {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::EventView;
 use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
-use prism_types::{Id, JobId, Millis, SandboxId};
+use prism_types::{Id, InstanceId, JobId, Millis};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -122,7 +122,7 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
         state
             .job(JobId(id))
             .map(|job| &job.spec().labels)
-            .or_else(|| Some(&state.sandbox(SandboxId(id))?.spec.labels))
+            .or_else(|| Some(&state.sandbox(InstanceId(id))?.spec.labels))
     };
     let own = of(id)
         .cloned()

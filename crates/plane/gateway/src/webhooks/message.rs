@@ -127,7 +127,7 @@ async fn compose(
     let sandbox = |s: &State| {
         Some(crate::sandboxes::view(
             s,
-            s.sandbox(prism_types::SandboxId(subject_of(&event)?))?,
+            s.sandbox(prism_types::InstanceId(subject_of(&event)?))?,
         ))
     };
     let sandbox = app.control.read(sandbox).await;

@@ -12,7 +12,7 @@ use prism_protocol::{
     ToWorker, WorkerEnd, not_found,
 };
 use prism_types::{
-    ExitStatus, Millis, NodeId, Reason, Rejection, Resources, RunReport, SandboxId, StopCause,
+    ExitStatus, InstanceId, Millis, NodeId, Reason, Rejection, Resources, RunReport, StopCause,
     TaskRef, TimeMs,
 };
 use tokio_util::sync::CancellationToken;
@@ -130,7 +130,7 @@ pub async fn work(end: WorkerEnd, stop: CancellationToken) {
 /// Tells the same of several sandboxes.
 async fn tell(
     to: &tokio::sync::mpsc::Sender<ToControl>,
-    ids: impl Iterator<Item = SandboxId>,
+    ids: impl Iterator<Item = InstanceId>,
     status: &SandboxStatus,
 ) {
     for id in ids {
@@ -150,7 +150,7 @@ struct Exec {
 /// Its service.
 #[derive(Debug, Default)]
 pub struct FakeNode {
-    execs: Mutex<BTreeMap<(SandboxId, String), Exec>>,
+    execs: Mutex<BTreeMap<(InstanceId, String), Exec>>,
     files: Mutex<BTreeMap<String, Bytes>>,
     snapshots: Mutex<Vec<SnapshotInfo>>,
     pub signals: Mutex<Vec<i32>>,
@@ -172,7 +172,7 @@ impl FakeNode {
         self.execs.lock().unwrap().len()
     }
 
-    fn info(&self, sandbox: SandboxId, exec: &str) -> Result<ExecInfo, NodeError> {
+    fn info(&self, sandbox: InstanceId, exec: &str) -> Result<ExecInfo, NodeError> {
         let execs = self.execs.lock().unwrap();
         let found = execs
             .get(&(sandbox, exec.to_owned()))
@@ -181,7 +181,7 @@ impl FakeNode {
     }
 
     /// `say OUT ERR CODE` prints and exits; `cat` runs until its input is closed and prints it.
-    fn start(&self, sandbox: SandboxId, exec: ExecRequest) -> Result<ExecInfo, NodeError> {
+    fn start(&self, sandbox: InstanceId, exec: ExecRequest) -> Result<ExecInfo, NodeError> {
         let mut execs = self.execs.lock().unwrap();
         let entry = execs.entry((sandbox, exec.id.clone())).or_default();
         if let Some(info) = &entry.info {
@@ -272,7 +272,7 @@ fn now<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
 impl NodeRpc for FakeNode {
     fn exec(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
         Box::pin(async move { self.start(sandbox, exec) })
@@ -280,7 +280,7 @@ impl NodeRpc for FakeNode {
 
     fn exec_info(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
@@ -296,7 +296,7 @@ impl NodeRpc for FakeNode {
         })
     }
 
-    fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
+    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
         let execs = self.execs.lock().unwrap();
         let of = execs.iter().filter(|((s, _), _)| *s == sandbox);
         now(Ok(of.filter_map(|(_, e)| e.info.clone()).collect()))
@@ -304,7 +304,7 @@ impl NodeRpc for FakeNode {
 
     fn exec_input(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         data: Bytes,
         eof: bool,
@@ -323,7 +323,7 @@ impl NodeRpc for FakeNode {
 
     fn exec_signal(
         &self,
-        sandbox: SandboxId,
+        sandbox: InstanceId,
         exec: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
@@ -340,7 +340,7 @@ impl NodeRpc for FakeNode {
 
     fn exec_resize(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
         _: u16,
         _: u16,
@@ -370,7 +370,7 @@ impl NodeRpc for FakeNode {
 
     fn file_read(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         path: String,
         offset: u64,
         max: usize,
@@ -390,7 +390,7 @@ impl NodeRpc for FakeNode {
 
     fn file_write(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         path: String,
         data: Bytes,
         _: u32,
@@ -401,29 +401,33 @@ impl NodeRpc for FakeNode {
 
     fn file_list(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
         let names: Vec<String> = self.files.lock().unwrap().keys().cloned().collect();
         now(names.iter().map(|n| self.entry(n)).collect())
     }
 
-    fn file_stat(&self, _: SandboxId, path: String) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
+    fn file_stat(
+        &self,
+        _: InstanceId,
+        path: String,
+    ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
         now(self.entry(&path))
     }
 
-    fn file_mkdir(&self, _: SandboxId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
         now(Ok(()))
     }
 
-    fn file_remove(&self, _: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
         let gone = self.files.lock().unwrap().remove(&path);
         now(gone
             .map(drop)
             .ok_or_else(|| not_found(format!("there is no file {path:?}"))))
     }
 
-    fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
+    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
         let mut all = self.snapshots.lock().unwrap();
         let info = SnapshotInfo {
             id: format!("snap-{}", all.len()),
@@ -438,7 +442,7 @@ impl NodeRpc for FakeNode {
 
     fn snapshots(
         &self,
-        _: Option<SandboxId>,
+        _: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
         now(Ok(self.snapshots.lock().unwrap().clone()))
     }
@@ -451,7 +455,7 @@ impl NodeRpc for FakeNode {
         now(Ok(name.unwrap_or(path)))
     }
 
-    fn is_stopped(&self, _: SandboxId) -> BoxFuture<'_, Result<bool, NodeError>> {
+    fn is_stopped(&self, _: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
         now(Ok(true))
     }
 

@@ -1,7 +1,7 @@
 //! The frozen layout of messages from a worker.
 
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl as Current, Want};
-use prism_types::{Id, SandboxId, TaskRef, TimeMs};
+use prism_types::{Id, InstanceId, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use super::worker_state::{Difference, Hello, Resume, SandboxStatus};
@@ -19,7 +19,7 @@ pub(crate) enum ToControl {
     Returned(Vec<TaskRef>),
     Progress(Vec<TaskMetric>),
     Sandbox {
-        id: SandboxId,
+        id: InstanceId,
         status: SandboxStatus,
     },
     Renew {

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use prism_protocol::resume::Sum;
 use prism_protocol::{AssignedTask, DataAnswer, JobBundle, StopWhy, ToWorker as Current};
 use prism_spec::{Attachments, JobSpec, SandboxSpec};
-use prism_types::{Id, JobId, Keyed, Name, SandboxId, TaskRef};
+use prism_types::{Id, InstanceId, JobId, Keyed, Name, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::versions::STAGING;
 
-type SandboxSpecs = Vec<(SandboxId, Arc<SandboxSpec>)>;
+type SandboxSpecs = Vec<(InstanceId, Arc<SandboxSpec>)>;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum ToWorker {
     Desired {
         tasks: Vec<TaskRef>,
-        sandboxes: Vec<SandboxId>,
+        sandboxes: Vec<InstanceId>,
     },
     /// Followed by the spec in the version's format, then by the file contents.
     Job(JobId),
@@ -34,17 +34,17 @@ pub(crate) enum ToWorker {
     JobOver(JobId),
     /// In version 9, followed by the attachments of each sandbox.
     SandboxStart(SandboxSpecs),
-    SandboxStop(Vec<SandboxId>),
+    SandboxStop(Vec<InstanceId>),
     Renewed {
         sent: u64,
     },
     Compare(Vec<Sum>),
     Unwanted {
         tasks: Vec<TaskRef>,
-        sandboxes: Vec<SandboxId>,
+        sandboxes: Vec<InstanceId>,
     },
-    SandboxHalt(Vec<SandboxId>),
-    SandboxesKept(Vec<SandboxId>),
+    SandboxHalt(Vec<InstanceId>),
+    SandboxesKept(Vec<InstanceId>),
     LogOwners(Vec<(Id, Option<Name>)>),
     Given(u64, Result<DataAnswer, String>),
 }

@@ -2,7 +2,7 @@
 
 use prism_protocol::resume::{self, Summary};
 use prism_protocol::{self as current, Holding, NodeFacts};
-use prism_types::{JobId, Labels, Name, NodeId, Resources, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{InstanceId, JobId, Labels, Name, NodeId, Resources, RunReport, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub(crate) struct Hello {
     capacity: Resources,
     facts: NodeFacts,
     tasks: Vec<(TaskRef, Holding)>,
-    sandboxes: Vec<(SandboxId, SandboxStatus)>,
+    sandboxes: Vec<(InstanceId, SandboxStatus)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub(crate) struct Difference {
 #[derive(Serialize, Deserialize)]
 struct Holdings {
     tasks: Vec<(TaskRef, Holding)>,
-    sandboxes: Vec<(SandboxId, Option<SandboxStatus>)>,
+    sandboxes: Vec<(InstanceId, Option<SandboxStatus>)>,
     jobs: Vec<(JobId, u32)>,
 }
 

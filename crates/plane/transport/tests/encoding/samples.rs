@@ -5,12 +5,12 @@ use std::sync::Arc;
 use prism_protocol::*;
 use prism_spec::{Backoff, ImageRef, IsolationSpec, JobSpec, SandboxSpec, WireKind};
 use prism_types::{
-    Bytes, ExitStatus, Id, JobId, MilliCpu, Millis, NodeId, Resources, RunReport, SandboxId,
+    Bytes, ExitStatus, Id, InstanceId, JobId, MilliCpu, Millis, NodeId, Resources, RunReport,
     StopCause, TaskRef, TimeMs,
 };
 
 pub const JOB: JobId = JobId(Id(7));
-pub const SANDBOX: SandboxId = SandboxId(Id(8));
+pub const SANDBOX: InstanceId = InstanceId(Id(8));
 pub const TASK: TaskRef = TaskRef {
     job: JOB,
     index: 3,

@@ -52,7 +52,7 @@ fn entry(name: String, size: u64) -> FileEntry {
 }
 
 impl NodeRpc for Echo {
-    fn exec(&self, _: SandboxId, exec: ExecRequest) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
+    fn exec(&self, _: InstanceId, exec: ExecRequest) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
         answer(ExecInfo {
             argv: exec.argv,
             ..info(exec.id)
@@ -62,7 +62,7 @@ impl NodeRpc for Echo {
     /// With `wait`, never answers.
     fn exec_info(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
@@ -76,13 +76,13 @@ impl NodeRpc for Echo {
         })
     }
 
-    fn execs(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
+    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
         answer(vec![info(sandbox.to_string())])
     }
 
     fn exec_input(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
         data: Blob,
         eof: bool,
@@ -95,7 +95,7 @@ impl NodeRpc for Echo {
 
     fn exec_signal(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
@@ -104,7 +104,7 @@ impl NodeRpc for Echo {
 
     fn exec_resize(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
         rows: u16,
         columns: u16,
@@ -129,7 +129,7 @@ impl NodeRpc for Echo {
 
     fn file_read(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         path: String,
         offset: u64,
         _: usize,
@@ -143,7 +143,7 @@ impl NodeRpc for Echo {
 
     fn file_write(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         _: String,
         data: Blob,
         mode: u32,
@@ -153,25 +153,29 @@ impl NodeRpc for Echo {
 
     fn file_list(
         &self,
-        _: SandboxId,
+        _: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
         answer(vec![entry(path, 1), entry("b".into(), 2)])
     }
 
-    fn file_stat(&self, _: SandboxId, path: String) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
+    fn file_stat(
+        &self,
+        _: InstanceId,
+        path: String,
+    ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
         answer(entry(path, 3))
     }
 
-    fn file_mkdir(&self, _: SandboxId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
         answer(())
     }
 
-    fn file_remove(&self, _: SandboxId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
         Box::pin(async move { Err(not_found(path)) })
     }
 
-    fn snapshot(&self, sandbox: SandboxId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
+    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
         answer(SnapshotInfo {
             id: "s".into(),
             sandbox,
@@ -183,7 +187,7 @@ impl NodeRpc for Echo {
 
     fn snapshots(
         &self,
-        _: Option<SandboxId>,
+        _: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
         answer(Vec::new())
     }
@@ -251,8 +255,8 @@ async fn connect(here: DuplexStream, there: DuplexStream) -> Both {
     }
 }
 
-pub fn sandbox() -> SandboxId {
-    SandboxId::new(1, 2)
+pub fn sandbox() -> InstanceId {
+    InstanceId::new(1, 2)
 }
 
 pub fn started(n: u64) -> ToControl {

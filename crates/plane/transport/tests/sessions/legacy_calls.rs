@@ -2,12 +2,12 @@
 
 use prism_protocol::{DataAnswer, DataCall, NodeRpc};
 use prism_transport::RemoteNode;
-use prism_types::{FailureCause, Id, Reason, RunNote, RunNotes, SandboxId};
+use prism_types::{FailureCause, Id, InstanceId, Reason, RunNote, RunNotes};
 use tokio::io::AsyncWriteExt;
 
 use super::kit::{frame, next_frame, raw_worker_at, soon};
 
-const SANDBOX: SandboxId = SandboxId(Id(8));
+const SANDBOX: InstanceId = InstanceId(Id(8));
 
 /// Runs `call` against a version 9 worker that expects `request` and replies with `answer`.
 async fn exchange<T>(request: &[u8], answer: &[u8], call: impl AsyncFnOnce(RemoteNode) -> T) -> T {

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use prism_types::{RunReport, SandboxId, StopCause};
+use prism_types::{InstanceId, RunReport, StopCause};
 
 use super::{Held, Record, Table};
 
@@ -66,11 +66,11 @@ impl Table {
         }
     }
 
-    pub(crate) fn phase(&self, id: SandboxId) -> Option<Phase> {
+    pub(crate) fn phase(&self, id: InstanceId) -> Option<Phase> {
         self.lock().sandboxes.get(&id).map(|s| s.phase)
     }
 
-    pub(crate) fn those(&self, are: impl Fn(Phase) -> bool) -> Vec<SandboxId> {
+    pub(crate) fn those(&self, are: impl Fn(Phase) -> bool) -> Vec<InstanceId> {
         self.lock()
             .sandboxes
             .iter()
@@ -80,7 +80,7 @@ impl Table {
     }
 
     /// A sandbox does not run any more. Answers whether its files are to be removed now.
-    pub(crate) fn over(&self, id: SandboxId) -> bool {
+    pub(crate) fn over(&self, id: InstanceId) -> bool {
         let mut held = self.lock();
         let Some(sandbox) = held.sandboxes.get_mut(&id) else {
             return true;
@@ -95,7 +95,7 @@ impl Table {
     }
 
     /// A sandbox's files are not wanted any more. Answers whether they are to be removed now.
-    pub(crate) fn doom(&self, id: SandboxId) -> bool {
+    pub(crate) fn doom(&self, id: InstanceId) -> bool {
         let mut held = self.lock();
         let Some(sandbox) = held.sandboxes.get_mut(&id) else {
             return false;
@@ -110,7 +110,7 @@ impl Table {
     }
 
     /// Forgets a sandbox. Blocking.
-    pub(crate) fn remove(&self, id: SandboxId) -> io::Result<()> {
+    pub(crate) fn remove(&self, id: InstanceId) -> io::Result<()> {
         let mut held = self.lock();
         let Some(sandbox) = held.sandboxes.remove(&id) else {
             return Ok(());

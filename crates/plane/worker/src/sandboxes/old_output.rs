@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use prism_protocol::Stream;
-use prism_types::{SandboxId, TimeMs};
+use prism_types::{InstanceId, TimeMs};
 
 use super::{ExecRecord, Table};
 
@@ -38,7 +38,7 @@ impl OldOutput {
 
 impl Table {
     /// Somebody reads a stream of a command, or has come to its end.
-    pub(crate) fn reads(&self, id: SandboxId, reader: (String, Stream), ended: bool) {
+    pub(crate) fn reads(&self, id: InstanceId, reader: (String, Stream), ended: bool) {
         if let Some(sandbox) = self.lock().sandboxes.get_mut(&id) {
             match ended {
                 true => sandbox.output.readers.remove(&reader),
@@ -48,7 +48,7 @@ impl Table {
     }
 
     /// The commands whose output is to be removed now, where a stream keeps `each` bytes. Never the last one.
-    pub(crate) fn surplus(&self, id: SandboxId, each: u64) -> Vec<String> {
+    pub(crate) fn surplus(&self, id: InstanceId, each: u64) -> Vec<String> {
         let mut held = self.lock();
         let Some(sandbox) = held.sandboxes.get_mut(&id) else {
             return Vec::new();

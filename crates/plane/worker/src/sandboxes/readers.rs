@@ -3,32 +3,32 @@
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-use prism_types::SandboxId;
+use prism_types::InstanceId;
 
 /// The sandboxes that are read, once for each reader.
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    read: Mutex<Vec<SandboxId>>,
+    read: Mutex<Vec<InstanceId>>,
     one_ended: Condvar,
 }
 
 /// Held while the files are read.
 #[derive(Debug)]
-pub(crate) struct Reading<'a>(&'a Readers, SandboxId);
+pub(crate) struct Reading<'a>(&'a Readers, InstanceId);
 
 impl Readers {
-    fn lock(&self) -> MutexGuard<'_, Vec<SandboxId>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<InstanceId>> {
         self.read.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// To be followed by a look whether its removal has begun already.
-    pub(crate) fn begin(&self, id: SandboxId) -> Reading<'_> {
+    pub(crate) fn begin(&self, id: InstanceId) -> Reading<'_> {
         self.lock().push(id);
         Reading(self, id)
     }
 
     /// Until nobody reads them. Blocking.
-    pub(crate) fn wait_for(&self, id: SandboxId) {
+    pub(crate) fn wait_for(&self, id: InstanceId) {
         drop(
             self.one_ended
                 .wait_while(self.lock(), |read| read.contains(&id)),

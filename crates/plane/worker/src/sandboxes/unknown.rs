@@ -7,14 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use prism_types::{RunId, SandboxId};
+use prism_types::{InstanceId, RunId};
 
 use crate::launch;
 
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// From now on these are the unknown ones. One that was so before keeps its age.
-pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<SandboxId>) -> io::Result<()> {
+pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
     for (id, _) in marked(data_dir).filter(|(id, _)| !ids.contains(id)) {
         unmark(data_dir, id)?;
     }
@@ -34,17 +34,17 @@ pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<SandboxId>) -> io::Result<()>
 }
 
 /// Those whose week is over; they are not marked any more.
-pub(crate) fn take_expired(data_dir: &Path) -> Vec<SandboxId> {
+pub(crate) fn take_expired(data_dir: &Path) -> Vec<InstanceId> {
     let expired = marked(data_dir).filter(|(_, age)| *age > KEPT);
     let ids = expired.map(|(id, _)| id);
     ids.filter(|id| unmark(data_dir, *id).is_ok()).collect()
 }
 
-fn unmark(data_dir: &Path, id: SandboxId) -> io::Result<()> {
+fn unmark(data_dir: &Path, id: InstanceId) -> io::Result<()> {
     fs::remove_file(data_dir.join("unknown").join(id.to_string()))
 }
 
-fn marked(data_dir: &Path) -> impl Iterator<Item = (SandboxId, Duration)> {
+fn marked(data_dir: &Path) -> impl Iterator<Item = (InstanceId, Duration)> {
     let links = fs::read_dir(data_dir.join("unknown")).into_iter();
     links.flatten().flatten().filter_map(|link| {
         let id = link.file_name().to_str()?.parse().ok()?;

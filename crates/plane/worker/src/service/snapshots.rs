@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prism_faults::point;
 use prism_protocol::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
 use prism_runtime::sealed;
-use prism_types::{Id, Millis, Name, RunId, SandboxId};
+use prism_types::{Id, InstanceId, Millis, Name, RunId};
 use serde::{Deserialize, Serialize};
 
 use super::{disk_error, gone, rejection};
@@ -59,7 +59,7 @@ pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<prism_spec::Im
 
 pub(super) fn take(
     shared: &Shared,
-    sandbox: SandboxId,
+    sandbox: InstanceId,
     name: Option<Name>,
 ) -> Result<Snapshot, NodeError> {
     let _reading = shared.readers.begin(sandbox);

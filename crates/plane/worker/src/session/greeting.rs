@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prism_protocol::resume::{Holdings, Nonce, Sum, Told};
 use prism_protocol::{Hello, Holding, Resume, SandboxStatus, ToControl};
 use prism_runtime::RuntimeError;
-use prism_types::{SandboxId, TaskRef};
+use prism_types::{InstanceId, TaskRef};
 
 use super::Worker;
 use crate::facts;
@@ -37,10 +37,10 @@ impl Worker {
         }
         let tasks = std::mem::take(&mut hello.tasks);
         let known = std::mem::take(&mut hello.sandboxes);
-        let mut sandboxes: Vec<(SandboxId, Option<SandboxStatus>)> =
+        let mut sandboxes: Vec<(InstanceId, Option<SandboxStatus>)> =
             known.into_iter().map(|(id, how)| (id, Some(how))).collect();
         // What is still being started is in no account of the runtime yet.
-        let named: BTreeSet<SandboxId> = sandboxes.iter().map(|(id, _)| *id).collect();
+        let named: BTreeSet<InstanceId> = sandboxes.iter().map(|(id, _)| *id).collect();
         let mut ids = BTreeSet::from_iter(self.shared.table.ids());
         ids.extend(self.restores.ids());
         let ids = ids.into_iter();
@@ -74,7 +74,7 @@ impl Worker {
     pub(super) fn on_unwanted(
         &mut self,
         tasks: &[TaskRef],
-        sandboxes: &[SandboxId],
+        sandboxes: &[InstanceId],
     ) -> Result<(), String> {
         let told = self.told.take();
         let told = told.ok_or("received a list of unwanted work outside a session handshake")?;
@@ -121,7 +121,7 @@ impl Worker {
     fn greeting(
         &mut self,
         tasks: Vec<(TaskRef, Holding)>,
-        sandboxes: Vec<(prism_types::SandboxId, SandboxStatus)>,
+        sandboxes: Vec<(prism_types::InstanceId, SandboxStatus)>,
     ) -> Hello {
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
@@ -164,7 +164,7 @@ impl Worker {
     fn observed_sandbox(
         &self,
         o: &prism_runtime::Observed,
-    ) -> Option<(prism_types::SandboxId, SandboxStatus)> {
+    ) -> Option<(prism_types::InstanceId, SandboxStatus)> {
         match (crate::sandboxes::parse(&o.id)?, &o.exited) {
             (crate::sandboxes::Run::Sandbox(id), None) => {
                 self.shared.table.running(id, o.started);

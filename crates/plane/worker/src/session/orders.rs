@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prism_protocol::{JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_spec::SandboxSpec;
-use prism_types::{JobId, Millis, RunId, RunReport, SandboxId, TaskRef};
+use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 
 use super::{LAUNCH_BATCH, Worker, is_single, now};
 use crate::lease::boot_now;
@@ -21,7 +21,7 @@ impl Worker {
         &mut self,
         orders: impl Iterator<Item = ToWorker>,
     ) -> Result<(), String> {
-        let mut sandboxes: Vec<(SandboxId, Arc<SandboxSpec>)> = Vec::new();
+        let mut sandboxes: Vec<(InstanceId, Arc<SandboxSpec>)> = Vec::new();
         let (mut halted, mut removed) = (Vec::new(), Vec::new());
         for order in orders {
             match order {
@@ -89,7 +89,7 @@ impl Worker {
     pub(super) fn on_desired(
         &mut self,
         wanted: &BTreeSet<TaskRef>,
-        sandboxes: &BTreeSet<SandboxId>,
+        sandboxes: &BTreeSet<InstanceId>,
     ) {
         self.reports.opened();
         self.logs.on_session();

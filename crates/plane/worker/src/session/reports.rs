@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_spec::{IsolationSpec, JobSpec};
-use prism_types::{MessageMarker, RunId, RunNote, RunReport, SandboxId, TaskRef, TimeMs};
+use prism_types::{InstanceId, MessageMarker, RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::Shared;
@@ -413,7 +413,7 @@ impl Reports {
     }
 
     /// An exec is over: its record goes to disk, then the runtime may forget it.
-    pub(super) fn exec_over(&self, sandbox: SandboxId, exec: String, mut report: RunReport) {
+    pub(super) fn exec_over(&self, sandbox: InstanceId, exec: String, mut report: RunReport) {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
             note_refusals(

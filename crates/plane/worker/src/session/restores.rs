@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_runtime::Launch;
-use prism_types::SandboxId;
+use prism_types::InstanceId;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -28,8 +28,8 @@ pub(super) enum Asked {
 }
 
 pub(super) struct Restores {
-    asked: BTreeMap<SandboxId, (Asked, CancellationToken)>,
-    work: JoinSet<(SandboxId, Prepared)>,
+    asked: BTreeMap<InstanceId, (Asked, CancellationToken)>,
+    work: JoinSet<(InstanceId, Prepared)>,
     turns: Arc<Semaphore>,
 }
 
@@ -42,18 +42,18 @@ impl Restores {
         }
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = SandboxId> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = InstanceId> {
         self.asked.keys().copied()
     }
 
-    pub(super) fn has(&self, id: SandboxId) -> bool {
+    pub(super) fn has(&self, id: InstanceId) -> bool {
         self.asked.contains_key(&id)
     }
 
     /// Has `prepare` done when its turn comes, on a thread that may block.
     pub(super) fn begin(
         &mut self,
-        id: SandboxId,
+        id: InstanceId,
         prepare: impl FnOnce() -> Prepared + Send + 'static,
     ) {
         let (ended, turns) = (CancellationToken::new(), self.turns.clone());
@@ -71,7 +71,7 @@ impl Restores {
     }
 
     /// Notes that a sandbox is to end. Answers whether it is one of these.
-    pub(super) fn end(&mut self, id: SandboxId, how: Asked) -> bool {
+    pub(super) fn end(&mut self, id: InstanceId, how: Asked) -> bool {
         let Some((asked, ended)) = self.asked.get_mut(&id) else {
             return false;
         };
@@ -81,7 +81,7 @@ impl Restores {
     }
 
     /// The next that is done; none at once if there are none. Loses nothing when it is dropped.
-    pub(super) async fn next(&mut self) -> Option<(SandboxId, Prepared, Asked)> {
+    pub(super) async fn next(&mut self) -> Option<(InstanceId, Prepared, Asked)> {
         let (id, prepared) = self.work.join_next().await?.ok()?;
         let (asked, _) = self.asked.remove(&id)?;
         Some((id, prepared, asked))

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use prism_protocol::{SandboxStatus, ToControl};
 use prism_spec::SandboxSpec;
-use prism_types::{RunId, RunReport, SandboxId};
+use prism_types::{InstanceId, RunId, RunReport};
 
 use super::restores::{Asked, PANICKED, Prepared};
 use super::{Worker, now};
@@ -17,7 +17,7 @@ use crate::{launch, staging};
 
 impl Worker {
     /// Asks all in them to end, and gives it the grace.
-    pub(super) fn halt_sandboxes(&mut self, ids: &[SandboxId]) {
+    pub(super) fn halt_sandboxes(&mut self, ids: &[InstanceId]) {
         let launched = ids
             .iter()
             .filter(|id| !self.restores.end(**id, Asked::Halt));
@@ -26,7 +26,7 @@ impl Worker {
     }
 
     /// The same, and their files go.
-    pub(super) fn remove_sandboxes(&mut self, ids: &[SandboxId]) {
+    pub(super) fn remove_sandboxes(&mut self, ids: &[InstanceId]) {
         for id in ids {
             if !self.restores.end(*id, Asked::Remove) && self.shared.table.doom(*id) {
                 self.remove_files(*id);
@@ -36,7 +36,7 @@ impl Worker {
     }
 
     /// The cluster has said which of those that do not run it knows.
-    pub(super) fn on_kept(&mut self, kept: &[SandboxId]) {
+    pub(super) fn on_kept(&mut self, kept: &[InstanceId]) {
         let mut ids = std::mem::take(&mut self.unclaimed);
         for id in kept {
             ids.remove(id);
@@ -55,7 +55,7 @@ impl Worker {
     }
 
     /// A sandbox is over. The runtime forgets it before anybody is told, who could start it again.
-    pub(super) fn sandbox_over(&self, id: SandboxId) {
+    pub(super) fn sandbox_over(&self, id: InstanceId) {
         self.shared.channels.close_all(id);
         self.shared.gpus.release(&RunId::sandbox(id));
         staging::secrets::remove(&self.shared.config, id.0);
@@ -65,7 +65,7 @@ impl Worker {
         }
     }
 
-    fn remove_files(&self, sandbox: SandboxId) {
+    fn remove_files(&self, sandbox: InstanceId) {
         let shared = self.shared.clone();
         if let Some((spec, _)) = shared.table.get(sandbox) {
             note_use(&shared, &spec);
@@ -85,7 +85,7 @@ impl Worker {
         });
     }
 
-    pub(super) async fn start_sandboxes(&mut self, wanted: Vec<(SandboxId, Arc<SandboxSpec>)>) {
+    pub(super) async fn start_sandboxes(&mut self, wanted: Vec<(InstanceId, Arc<SandboxSpec>)>) {
         let mut quick = BTreeMap::new();
         for (id, spec) in wanted {
             self.unclaimed.remove(&id);
@@ -114,7 +114,7 @@ impl Worker {
     }
 
     /// One that was to end meanwhile does so as any other: what is not launched cannot be ended.
-    pub(super) fn on_restored(&mut self, (id, prepared, asked): (SandboxId, Prepared, Asked)) {
+    pub(super) fn on_restored(&mut self, (id, prepared, asked): (InstanceId, Prepared, Asked)) {
         self.launch_sandboxes([(id, prepared)]);
         match asked {
             Asked::Run => {}
@@ -123,7 +123,7 @@ impl Worker {
         }
     }
 
-    fn launch_sandboxes(&mut self, prepared: impl IntoIterator<Item = (SandboxId, Prepared)>) {
+    fn launch_sandboxes(&mut self, prepared: impl IntoIterator<Item = (InstanceId, Prepared)>) {
         let mut batch = Vec::new();
         for (id, launch) in prepared {
             match launch {
@@ -143,7 +143,7 @@ impl Worker {
 }
 
 /// Writes down a sandbox, fills its disk from a snapshot if it has one, and says what to launch.
-fn prepare_sandbox(shared: &super::Shared, id: SandboxId, spec: &SandboxSpec) -> Prepared {
+fn prepare_sandbox(shared: &super::Shared, id: InstanceId, spec: &SandboxSpec) -> Prepared {
     let config = &shared.config;
     let is_new = shared.table.phase(id) != Some(Phase::Stopped);
     if config.sandboxes_in_memory && (!is_new || spec.snapshot.is_some()) {

@@ -8,7 +8,7 @@ use clap::Args;
 use prism_api::{Op, SandboxCreate, SandboxView};
 use prism_client::Ask;
 use prism_spec::{Document, sandbox_to_wire};
-use prism_types::{Bytes, MilliCpu, Name, SandboxState};
+use prism_types::{Bytes, InstanceState, MilliCpu, Name};
 use serde_json::{Value, json};
 
 use crate::exit::{Done, Exit, Failure};
@@ -109,7 +109,7 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
 pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out: &Out) -> Done {
     let mut view: SandboxView = typed(&answer)?;
     let since = std::time::Instant::now();
-    while wait && view.status == SandboxState::Starting && since.elapsed() < START_MAX {
+    while wait && view.status == InstanceState::Starting && since.elapsed() < START_MAX {
         tokio::time::sleep(Duration::from_millis(200)).await;
         answer = server
             .ask(Ask::new(Op::SandboxGet).at(view.id.to_string()))
@@ -132,7 +132,7 @@ pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out:
             None => failure,
         });
     }
-    if view.status != SandboxState::Running && wait {
+    if view.status != InstanceState::Running && wait {
         let id = view.id.to_string();
         let why = match crate::verb::job::never(&id, server).await {
             Some(why) => why,

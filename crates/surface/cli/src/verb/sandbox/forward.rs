@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use clap::Args;
 use futures::stream::{FuturesUnordered, StreamExt};
 use prism_client::{Channel, ClientError};
-use prism_types::{Endpoint, Fault, Reason, SandboxState};
+use prism_types::{Endpoint, Fault, InstanceState, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -111,7 +111,7 @@ impl Forward<'_> {
     /// A server that is away for a moment is no end.
     async fn runs(&self) -> Result<(), Failure> {
         match self.server.client().sandboxes().get(&self.sandbox).await {
-            Ok(view) if view.status.is_final() || view.status == SandboxState::Stopping => {
+            Ok(view) if view.status.is_final() || view.status == InstanceState::Stopping => {
                 let why = format!(
                     "sandbox {} is not running: {}",
                     view.id,

@@ -19,7 +19,7 @@ pub use env::variable;
 use clap::Subcommand;
 use prism_api::{Op, SandboxView, Stream, TimeoutBody};
 use prism_client::{Ask, LogsQuery};
-use prism_types::{SandboxState, TimeMs};
+use prism_types::{InstanceState, TimeMs};
 use serde_json::Value;
 
 use super::job::copy;
@@ -364,7 +364,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if let Some(message) = s
         .message
         .as_ref()
-        .filter(|_| s.status != SandboxState::Running)
+        .filter(|_| s.status != InstanceState::Running)
     {
         t.row(["why", message]);
     }

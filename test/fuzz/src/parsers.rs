@@ -30,6 +30,7 @@ pub const PARSERS: &[Parser] = &[
     texts::JOB,
     texts::SWEEP,
     texts::SANDBOX,
+    texts::WORKLOAD,
     texts::BODIES,
     texts::WORDS,
     texts::METRICS,

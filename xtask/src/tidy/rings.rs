@@ -22,6 +22,10 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-state", &["prism-types", "prism-spec"]),
     ("prism-lifecycle", &["prism-types", "prism-spec"]),
     (
+        "prism-controllers",
+        &["prism-types", "prism-spec", "prism-state"],
+    ),
+    (
         "prism-scheduler",
         &["prism-types", "prism-spec", "prism-state"],
     ),

@@ -14,8 +14,8 @@ pub mod resume;
 pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
 pub use data::{ContentQuery, DataAnswer, DataCall, Opaque, Want};
 pub use message::{
-    AssignedTask, ControlEnd, Hello, Holding, JobBundle, Resume, SandboxStatus, StopWhy,
-    TaskMetric, TaskOutcome, ToControl, ToWorker, WorkerEnd, pair,
+    AssignedTask, ControlEnd, Hello, Holding, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
+    ToControl, ToWorker, WorkerEnd, pair,
 };
 pub use node::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeRpc,

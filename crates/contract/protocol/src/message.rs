@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes as Blob;
-use prism_spec::{JobSpec, SandboxSpec};
+use prism_spec::{InstanceOrder, JobSpec};
 use prism_types::{
-    Id, InstanceId, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport, TaskRef, TimeMs,
+    Id, InstanceId, InstanceStatus, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport,
+    TaskRef, TimeMs,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -34,8 +35,8 @@ pub struct Hello {
     pub facts: NodeFacts,
     /// Tasks that are queued, running, or finished but unacknowledged.
     pub tasks: Vec<(TaskRef, Holding)>,
-    /// All sandboxes on the worker.
-    pub sandboxes: Vec<(InstanceId, SandboxStatus)>,
+    /// All instances on the worker.
+    pub instances: Vec<(InstanceId, InstanceStatus)>,
 }
 
 impl Hello {
@@ -49,7 +50,7 @@ impl Hello {
             capacity: Resources::default(),
             facts: NodeFacts::default(),
             tasks: Vec::new(),
-            sandboxes: Vec::new(),
+            instances: Vec::new(),
         }
     }
 
@@ -67,7 +68,7 @@ impl Hello {
 /// A worker's opening message since protocol version 3.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Resume {
-    /// The worker's identity, without its tasks and sandboxes.
+    /// The worker's identity, without its tasks and instances.
     pub hello: Hello,
     /// Summary of the worker's state.
     pub summary: Summary,
@@ -82,15 +83,6 @@ pub enum Holding {
     Running(TimeMs),
     /// Finished, with the outcome not yet acknowledged.
     Over,
-}
-
-/// State of a sandbox on its worker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SandboxStatus {
-    /// Accepting execs since this time.
-    Running(TimeMs),
-    /// Exited, with this report.
-    Exited(RunReport),
 }
 
 /// Outcome of one task attempt.
@@ -140,12 +132,12 @@ pub enum ToControl {
     Returned(Vec<TaskRef>),
     /// Metrics that running tasks printed.
     Progress(Vec<TaskMetric>),
-    /// A sandbox changed.
-    Sandbox {
-        /// Sandbox ID.
+    /// An instance changed.
+    Status {
+        /// Instance ID.
         id: InstanceId,
         /// New status.
-        status: SandboxStatus,
+        status: InstanceStatus,
     },
     /// Requests a lease extension for single-instance tasks. Since protocol version 2.
     Renew {
@@ -157,7 +149,7 @@ pub enum ToControl {
     Resume(Box<Resume>),
     /// Response to [`ToWorker::Compare`]. Since protocol version 3.
     Held(Box<Difference>),
-    /// Lists the jobs and sandboxes with logs on this worker. The response is
+    /// Lists the jobs and instances with logs on this worker. The response is
     /// [`ToWorker::LogOwners`]. Since protocol version 8.
     LogsHeld(Vec<Id>),
     /// A numbered request. The response is [`ToWorker::Given`] with the same number. Since protocol
@@ -206,8 +198,8 @@ pub enum ToWorker {
     Desired {
         /// Tasks.
         tasks: Vec<TaskRef>,
-        /// Sandboxes.
-        sandboxes: Vec<InstanceId>,
+        /// Instances.
+        instances: Vec<InstanceId>,
     },
     /// A job's spec, sent before its first tasks in each session.
     Job(Box<JobBundle>),
@@ -233,10 +225,8 @@ pub enum ToWorker {
     Recall(JobId),
     /// The job has finished, so its files can be deleted.
     JobOver(JobId),
-    /// Starts sandboxes.
-    SandboxStart(Vec<(InstanceId, Arc<SandboxSpec>)>),
-    /// Removes sandboxes and their files.
-    SandboxStop(Vec<InstanceId>),
+    /// Brings instances to their desired states, in order.
+    Apply(Vec<InstanceOrder>),
     /// Response to [`ToControl::Renew`], sent after the leader has reconfirmed its leadership. The
     /// lease counts from `sent`. Since protocol version 2.
     Renewed {
@@ -250,15 +240,13 @@ pub enum ToWorker {
     Unwanted {
         /// Tasks.
         tasks: Vec<TaskRef>,
-        /// Sandboxes.
-        sandboxes: Vec<InstanceId>,
+        /// Instances.
+        instances: Vec<InstanceId>,
     },
-    /// Stops sandboxes and keeps their files. Since protocol version 7.
-    SandboxHalt(Vec<InstanceId>),
-    /// Sent at the start of a session: only these stopped sandboxes keep their files. Since
+    /// Sent at the start of a session: only these stopped instances keep their files. Since
     /// protocol version 7.
-    SandboxesKept(Vec<InstanceId>),
-    /// The namespace of each job or sandbox. `None` means it no longer exists and its logs can be
+    InstancesKept(Vec<InstanceId>),
+    /// The namespace of each job or instance. `None` means it no longer exists and its logs can be
     /// deleted. Since protocol version 8.
     LogOwners(Vec<(Id, Option<Name>)>),
     /// Response to [`ToControl::Want`]. Since protocol version 9.

@@ -64,6 +64,8 @@ pub enum LogOf {
     Task(TaskRef),
     /// An exec in a sandbox.
     Exec(InstanceId, String),
+    /// An instance's main program, as one stream over all restarts. Since protocol version 10.
+    Instance(InstanceId),
 }
 
 /// A chunk of output.

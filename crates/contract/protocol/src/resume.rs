@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use prism_types::{InstanceId, JobId, TaskRef};
+use prism_types::{Health, InstanceId, InstancePhase, InstanceStatus, JobId, TaskRef};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::{Holding, SandboxStatus};
+use crate::Holding;
 
 /// Maximum number of buckets in a comparison.
 pub const BUCKETS_MAX: usize = 1024;
@@ -18,7 +18,7 @@ pub const BUCKETS_MAX: usize = 1024;
 /// its bucket.
 const SHARE: usize = 16;
 
-/// State of a task or sandbox on its node.
+/// State of a task or instance on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Phase {
     /// Not started.
@@ -29,23 +29,65 @@ pub enum Phase {
     Over = 2,
 }
 
+/// The restarts and health of an instance. The default, which every sandbox has, hashes as zeros,
+/// as protocol versions below 10 require.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RunDigest {
+    /// Number of restarts.
+    pub restarts: u32,
+    /// Whether the instance waits for a restart. Its phase is then [`Phase::Waiting`].
+    pub backoff: bool,
+    /// Result of the health check.
+    pub health: Health,
+}
+
+impl RunDigest {
+    fn flags(self) -> u32 {
+        let health = match self.health {
+            Health::Unchecked => 0,
+            Health::Starting => 1,
+            Health::Healthy => 2,
+            Health::Unhealthy => 3,
+        };
+        (health << 1) | u32::from(self.backoff)
+    }
+}
+
 /// A unit of worker state that both sides track and compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Item {
     /// A task.
     Task(TaskRef, Phase),
-    /// A sandbox.
-    Sandbox(InstanceId, Phase),
+    /// An instance.
+    Instance(InstanceId, Phase, RunDigest),
     /// A job whose spec and files the worker has, with its number of concurrency slots.
     Job(JobId, u32),
 }
 
 impl Item {
+    /// The item for an instance on a worker. `status` is `None` while the first run is starting.
+    pub fn instance(id: InstanceId, status: Option<&InstanceStatus>) -> Self {
+        let Some(status) = status else {
+            return Self::Instance(id, Phase::Waiting, RunDigest::default());
+        };
+        let phase = match status.phase {
+            InstancePhase::Backoff { .. } => Phase::Waiting,
+            InstancePhase::Running { .. } => Phase::Running,
+            InstancePhase::Exited(_) | InstancePhase::Gone => Phase::Over,
+        };
+        let run = RunDigest {
+            restarts: status.restarts,
+            backoff: phase == Phase::Waiting,
+            health: status.health,
+        };
+        Self::Instance(id, phase, run)
+    }
+
     /// Returns a unique fixed-length encoding.
     fn bytes(self) -> [u8; 26] {
         let (kind, id, a, b, phase) = match self {
             Self::Task(t, phase) => (0, t.job.0, t.index, t.attempt, phase as u8),
-            Self::Sandbox(id, phase) => (1, id.0, 0, 0, phase as u8),
+            Self::Instance(id, phase, run) => (1, id.0, run.restarts, run.flags(), phase as u8),
             Self::Job(id, lanes) => (2, id.0, lanes, 0, 0),
         };
         let mut out = [0; 26];
@@ -75,13 +117,13 @@ pub struct Summary {
     pub sum: Sum,
 }
 
-/// The tasks, sandboxes and jobs on a worker.
+/// The tasks, instances and jobs on a worker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Holdings {
     /// Tasks that are queued, running, or finished but unacknowledged.
     pub tasks: Vec<(TaskRef, Holding)>,
-    /// Sandboxes. The status is `None` while starting.
-    pub sandboxes: Vec<(InstanceId, Option<SandboxStatus>)>,
+    /// Instances. The status is `None` while starting.
+    pub instances: Vec<(InstanceId, Option<InstanceStatus>)>,
     /// Jobs whose spec and files the worker has, with their concurrency slots.
     pub jobs: Vec<(JobId, u32)>,
 }
@@ -95,23 +137,14 @@ fn task(task: TaskRef, holding: Holding) -> Item {
     Item::Task(task, phase)
 }
 
-fn sandbox(id: InstanceId, status: Option<&SandboxStatus>) -> Item {
-    let phase = match status {
-        None => Phase::Waiting,
-        Some(SandboxStatus::Running(_)) => Phase::Running,
-        Some(SandboxStatus::Exited(_)) => Phase::Over,
-    };
-    Item::Sandbox(id, phase)
-}
-
 impl Holdings {
     /// Returns the state as comparable items.
     pub fn items(&self) -> impl Iterator<Item = Item> {
         let tasks = self.tasks.iter().map(|(t, how)| task(*t, *how));
-        let sandboxes = self.sandboxes.iter();
-        let sandboxes = sandboxes.map(|(id, status)| sandbox(*id, status.as_ref()));
+        let instances = self.instances.iter();
+        let instances = instances.map(|(id, status)| Item::instance(*id, status.as_ref()));
         let jobs = self.jobs.iter().map(|(job, lanes)| Item::Job(*job, *lanes));
-        tasks.chain(sandboxes).chain(jobs)
+        tasks.chain(instances).chain(jobs)
     }
 }
 
@@ -249,12 +282,12 @@ impl Told {
         };
         let Holdings {
             tasks,
-            sandboxes,
+            instances,
             jobs,
         } = &self.holdings;
         let tasks = tasks.iter().filter(|(t, how)| named(task(*t, *how)));
-        let sandboxes = sandboxes.iter();
-        let sandboxes = sandboxes.filter(|(id, how)| named(sandbox(*id, how.as_ref())));
+        let instances = instances.iter();
+        let instances = instances.filter(|(id, how)| named(Item::instance(*id, how.as_ref())));
         let jobs = jobs
             .iter()
             .filter(|(j, lanes)| named(Item::Job(*j, *lanes)));
@@ -263,7 +296,7 @@ impl Told {
             buckets: numbers.filter(|(_, d)| **d).map(|(n, _)| n).collect(),
             holdings: Holdings {
                 tasks: tasks.copied().collect(),
-                sandboxes: sandboxes.cloned().collect(),
+                instances: instances.cloned().collect(),
                 jobs: jobs.copied().collect(),
             },
         })
@@ -277,11 +310,11 @@ impl Told {
     ) -> (BTreeSet<TaskRef>, BTreeSet<InstanceId>) {
         let tasks = self.holdings.tasks.into_iter().map(|(task, _)| task);
         let mut tasks: BTreeSet<TaskRef> = tasks.collect();
-        let sandboxes = self.holdings.sandboxes.into_iter().map(|(id, _)| id);
-        let mut sandboxes: BTreeSet<InstanceId> = sandboxes.collect();
+        let instances = self.holdings.instances.into_iter().map(|(id, _)| id);
+        let mut instances: BTreeSet<InstanceId> = instances.collect();
         unwanted.iter().for_each(|task| _ = tasks.remove(task));
-        gone.iter().for_each(|id| _ = sandboxes.remove(id));
-        (tasks, sandboxes)
+        gone.iter().for_each(|id| _ = instances.remove(id));
+        (tasks, instances)
     }
 }
 

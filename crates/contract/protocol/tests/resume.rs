@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use prism_protocol::Holding;
 use prism_protocol::resume::{
-    BUCKETS_MAX, Compared, Difference, Holdings, Item, Mismatch, Phase, Sum, Summary, Told, compare,
+    BUCKETS_MAX, Compared, Difference, Holdings, Item, Mismatch, Phase, RunDigest, Sum, Summary,
+    Told, compare,
 };
-use prism_protocol::{Holding, SandboxStatus};
-use prism_types::{InstanceId, JobId, RunReport, TaskRef, TimeMs};
+use prism_types::{
+    Health, Id, InstanceId, InstancePhase, InstanceStatus, JobId, RunReport, TaskRef, TimeMs,
+};
 use proptest::prelude::*;
+use sha2::{Digest, Sha256};
 
 fn task(index: u32, attempt: u32) -> TaskRef {
     TaskRef {
@@ -15,6 +19,24 @@ fn task(index: u32, attempt: u32) -> TaskRef {
         index,
         attempt,
     }
+}
+
+fn status(phase: Phase, run: RunDigest) -> Option<InstanceStatus> {
+    let last = RunReport::not_started(TimeMs(9), "");
+    let phase = match phase {
+        Phase::Waiting if run.backoff => InstancePhase::Backoff {
+            last,
+            retry_at: TimeMs(10),
+        },
+        Phase::Waiting => return None,
+        Phase::Running => InstancePhase::Running { since: TimeMs(9) },
+        Phase::Over => InstancePhase::Exited(last),
+    };
+    Some(InstanceStatus {
+        restarts: run.restarts,
+        health: run.health,
+        ..InstanceStatus::new(3, phase)
+    })
 }
 
 /// Builds worker state from items.
@@ -25,16 +47,7 @@ fn holdings(items: &BTreeSet<Item>) -> Holdings {
             Item::Task(t, Phase::Waiting) => held.tasks.push((t, Holding::Waiting)),
             Item::Task(t, Phase::Running) => held.tasks.push((t, Holding::Running(TimeMs(9)))),
             Item::Task(t, Phase::Over) => held.tasks.push((t, Holding::Over)),
-            Item::Sandbox(id, phase) => held.sandboxes.push((
-                id,
-                match phase {
-                    Phase::Waiting => None,
-                    Phase::Running => Some(SandboxStatus::Running(TimeMs(9))),
-                    Phase::Over => {
-                        Some(SandboxStatus::Exited(RunReport::not_started(TimeMs(9), "")))
-                    }
-                },
-            )),
+            Item::Instance(id, phase, run) => held.instances.push((id, status(phase, run))),
             Item::Job(job, lanes) => held.jobs.push((job, lanes)),
         }
     }
@@ -84,7 +97,7 @@ fn phase() -> impl Strategy<Value = Phase> {
 fn item() -> impl Strategy<Value = Item> {
     prop_oneof![
         6 => (0..2_000_u32, 1..3_u32, phase()).prop_map(|(i, a, p)| Item::Task(task(i, a), p)),
-        1 => (0..50_u128, phase()).prop_map(|(n, p)| Item::Sandbox(InstanceId::new(1, n), p)),
+        1 => (0..50_u128, phase()).prop_map(|(n, p)| Item::Instance(InstanceId::new(1, n), p, RunDigest::default())),
         1 => (0..50_u128, 0..4_u32).prop_map(|(n, lanes)| Item::Job(JobId::new(1, n), lanes)),
     ]
 }
@@ -192,6 +205,17 @@ fn every_part_of_an_item_counts() {
         job: JobId::new(1, 99),
         ..t
     };
+    let instance = |phase, restarts, backoff, health| {
+        Item::Instance(
+            InstanceId(t.job.0),
+            phase,
+            RunDigest {
+                restarts,
+                backoff,
+                health,
+            },
+        )
+    };
     let items = [
         Item::Task(t, Phase::Running),
         Item::Task(t, Phase::Waiting),
@@ -199,7 +223,13 @@ fn every_part_of_an_item_counts() {
         Item::Task(TaskRef { index: 6, ..t }, Phase::Running),
         Item::Task(TaskRef { attempt: 2, ..t }, Phase::Running),
         Item::Task(other, Phase::Running),
-        Item::Sandbox(InstanceId(t.job.0), Phase::Running),
+        instance(Phase::Running, 0, false, Health::Unchecked),
+        instance(Phase::Running, 1, false, Health::Unchecked),
+        instance(Phase::Running, 0, false, Health::Starting),
+        instance(Phase::Running, 0, false, Health::Healthy),
+        instance(Phase::Running, 0, false, Health::Unhealthy),
+        instance(Phase::Waiting, 0, false, Health::Unchecked),
+        instance(Phase::Waiting, 0, true, Health::Unchecked),
         Item::Job(t.job, 5),
         Item::Job(t.job, 6),
     ];
@@ -239,5 +269,15 @@ fn hostile_counts_are_bounded() {
             assert_eq!(bad(Vec::new(), running(0..5)), Mismatch::Stray);
             assert_eq!(bad(vec![0], running(0..0)), Mismatch::Sum);
         }
+    }
+}
+
+#[test]
+fn a_sandbox_keeps_its_released_hash() {
+    for (phase, byte) in [(Phase::Waiting, 0), (Phase::Running, 1), (Phase::Over, 2)] {
+        let item = Item::Instance(InstanceId(Id(8)), phase, RunDigest::default());
+        let summary = Told::new([7; 16], holdings(&BTreeSet::from([item]))).summary();
+        let released = [&[7_u8; 16][..], &[1, 8], &[0; 23], &[byte]].concat();
+        assert_eq!(summary.sum[..], Sha256::digest(released)[..16]);
     }
 }

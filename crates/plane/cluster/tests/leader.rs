@@ -83,7 +83,7 @@ async fn a_node_that_has_greeted_was_heard_of_before_its_session_is_there() {
     let c = cluster().await;
     let (end, worker) = pair();
     // It is to be told first what it should hold, and there is no room for that.
-    let full = ToWorker::SandboxStop(Vec::new());
+    let full = ToWorker::Apply(Vec::new());
     while end.to_worker.try_send(full.clone()).is_ok() {}
     let (control, service) = (c.control.clone(), nobody().await);
     let serving = tokio::spawn(async move { control.serve_worker(end, service).await });

@@ -10,14 +10,13 @@ use prism_state::{Action, State, blob_key, decode_blob};
 use prism_types::{Id, InstanceId, JobId, NodeId, Reason, TaskRef};
 use tokio::sync::mpsc;
 
+use crate::instance_resume::instance_orders;
 use crate::{Control, results};
 
 impl Control {
     /// Carries out the actions of a round, and tells workers which jobs are over.
     pub(crate) async fn act(&self, actions: Vec<Action>, over: &[JobId]) {
-        let mut starts: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
-        let mut halts: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
-        let mut stops = starts.clone();
+        let mut orders: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
         let mut forgotten: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for action in merge(actions) {
             match action {
@@ -52,19 +51,12 @@ impl Control {
                 Action::RemoveLogs { node, id } => {
                     forgotten.entry(node).or_default().push((id, None))
                 }
-                Action::StartSandbox { node, id } => starts.entry(node).or_default().push(id),
-                Action::HaltSandbox { node, id } => halts.entry(node).or_default().push(id),
-                Action::StopSandbox { node, id } => stops.entry(node).or_default().push(id),
+                Action::ApplyInstance { node, id } => orders.entry(node).or_default().push(id),
             }
         }
-        for (node, ids) in starts {
-            self.start_sandboxes(node, ids).await;
-        }
-        for (node, ids) in halts {
-            self.tell(node, ToWorker::SandboxHalt(ids));
-        }
-        for (node, ids) in stops {
-            self.tell(node, ToWorker::SandboxStop(ids));
+        for (node, ids) in orders {
+            let orders = self.read(|s| instance_orders(s, &ids)).await;
+            self.tell(node, ToWorker::Apply(orders));
         }
         for (node, ids) in forgotten {
             self.tell(node, ToWorker::LogOwners(ids));
@@ -72,21 +64,6 @@ impl Control {
         for job in over {
             self.job_over(*job);
             self.remove_scratch_volumes(*job).await;
-        }
-    }
-
-    /// Sends sandboxes to a node: one message, however many.
-    pub(crate) async fn start_sandboxes(&self, node: NodeId, ids: Vec<InstanceId>) {
-        let specs = self
-            .read(|s| {
-                let specs = ids
-                    .iter()
-                    .filter_map(|id| Some((*id, s.sandbox(*id)?.spec.clone())));
-                specs.collect::<Vec<_>>()
-            })
-            .await;
-        if !specs.is_empty() {
-            self.tell(node, ToWorker::SandboxStart(specs));
         }
     }
 
@@ -214,8 +191,8 @@ impl Control {
     pub(crate) async fn tell_log_owners(&self, node: NodeId, ids: Vec<Id>) {
         let owner = |state: &State, id: Id| {
             let job = state.job(JobId(id)).map(|job| &job.spec().namespace);
-            let sandbox = || Some(&state.sandbox(InstanceId(id))?.spec.namespace);
-            (id, job.or_else(sandbox).cloned())
+            let instance = || Some(&state.instance(InstanceId(id))?.spec.namespace);
+            (id, job.or_else(instance).cloned())
         };
         let owners = self
             .read(|s| ids.into_iter().map(|id| owner(s, id)).collect())

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use prism_protocol::{NodeFacts, NodeRpc, Readings};
-use prism_scheduler::{Config, Explanation, explain_job, explain_sandbox};
+use prism_scheduler::{Config, Explanation, explain_instance, explain_job};
 use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visibility};
 use prism_store::{BoxFuture, Store};
 use prism_types::{Fence, Id, NodeId, Reason, Rejection, TimeMs};
@@ -212,7 +212,8 @@ impl Control {
         f(&*self.shared.state.read().await)
     }
 
-    /// For waiting until the record of one sandbox or job changes.
+    /// For waiting until the record of one job, instance or workload changes. A change of a
+    /// workload's instance also counts for the workload.
     pub fn await_change(&self, id: Id) -> Wait {
         self.shared.waits.begin(id)
     }
@@ -320,7 +321,7 @@ impl Control {
             .expect("no holder of this lock panics")
     }
 
-    /// Why a job or sandbox waits, or where it runs, node by node.
+    /// Why a job or instance waits, or where it runs, node by node.
     ///
     /// # Errors
     /// `not_found` when there is no such thing.
@@ -333,8 +334,11 @@ impl Control {
             let config = Config::default();
             self.read(|state| {
                 let visibility = Visibility::everything();
-                if let Ok(sandbox) = state.find_sandbox(subject, &visibility) {
-                    return Ok(explain_sandbox(state, &views, &config, sandbox));
+                let by_id = subject.parse().ok().and_then(|id| state.instance(id));
+                if let Some(instance) =
+                    by_id.or_else(|| state.find_sandbox(subject, &visibility).ok())
+                {
+                    return Ok(explain_instance(state, &views, &config, instance));
                 }
                 state
                     .find_job(subject, &visibility)

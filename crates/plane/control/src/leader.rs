@@ -1,14 +1,15 @@
-//! The leader loop: applies a batch of proposals in memory, schedules queued work, commits, and
-//! only then replies and notifies workers. The state stays locked until the commit is durable, so
-//! readers never see changes that could be lost.
+//! The leader loop: applies a batch of proposals in memory, runs controllers, schedules queued
+//! work, commits, and only then replies and notifies workers. The state stays locked until the
+//! commit is durable, so readers never see changes that could be lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use prism_controllers::{ParentId, RETRY_DELAY, ReconcileQueue};
 use prism_scheduler::NodeView;
-use prism_state::{Action, Change, Command, DataFormat, Reply, State, encode_batch};
+use prism_state::{Action, Change, Command, DataFormat, Parent, Reply, State, encode_batch};
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Leadership, Store, StoreError};
 use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
@@ -21,6 +22,8 @@ use crate::{Clock, Control, ControlError};
 const QUEUE: usize = 4096;
 /// Proposals decided in one round.
 const ROUND: usize = 1024;
+/// Parents that controllers visit in one round.
+const ROUND_PARENTS: usize = 16;
 /// Bytes of contents and results after which a round takes no more proposals.
 const ROUND_BYTES: usize = 8 << 20;
 /// About what a key of a job takes in a commit.
@@ -53,6 +56,7 @@ pub struct Leader {
     /// Whether the last look at the leases was put off.
     held_up: bool,
     placement: prism_scheduler::Config,
+    reconcile_queue: ReconcileQueue,
     /// When to plan again though nothing happens.
     plan_again: Option<Instant>,
     /// What a cluster that has no id yet is to be called.
@@ -82,6 +86,8 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
         let mut state = load(&*store, State::LOAD_PREFIXES).await?;
         let account = |item: Item| state.account(&item.key, &item.value);
         scan(&*store, State::ACCOUNT_PREFIXES, account).await?;
+        let mut reconcile_queue = ReconcileQueue::default();
+        reconcile_queue.visit_all(&state);
         let (control, requests, restores) = handle(store, state, leadership.fence);
         let leader = Leader {
             restores,
@@ -93,6 +99,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             node_lease: LEASE,
             held_up: false,
             placement: prism_scheduler::Config::default(),
+            reconcile_queue,
             plan_again: None,
             id: None,
             server_id: None,
@@ -288,6 +295,10 @@ impl Leader {
     async fn next_wake(&self) -> Instant {
         let now = self.control.now();
         let timer = self.control.read(State::next_timer).await;
+        let timer = timer
+            .into_iter()
+            .chain(self.reconcile_queue.next_wake())
+            .min();
         let timer = timer.map(|t| Instant::now() + Duration::from_millis(t.since(now).0));
         let lease = self.lease_checked + LEASE_CHECK;
         let others = timer.into_iter().chain(self.plan_again);
@@ -365,11 +376,17 @@ impl Leader {
         if state.next_timer().is_some_and(|t| t <= now) {
             round.command(&mut state, &Command::Tick, now);
         }
+        self.reconcile_queue.observe(&state, &round.changes);
+        let observed = round.changes.len();
+        self.run_controllers(&mut state, &mut round, now);
         self.plan(&mut state, &mut round, now);
         // Last, for the deadlines in these requests were reckoned from the time before.
         if let Some(by) = shared.clock.follow() {
             round.command(&mut state, &Command::StepClock { by }, now.stepped(by));
+            self.reconcile_queue.visit_all(&state);
         }
+        self.reconcile_queue
+            .observe(&state, &round.changes[observed..]);
         if !round.changes.is_empty() {
             let committed = self.commit(&round.changes, state.data_format()).await;
             if let Err(why) = &committed {
@@ -387,6 +404,15 @@ impl Leader {
         drop(state);
         self.finish(round, batch.drain(..taken)).await;
         Ok(())
+    }
+
+    /// Visits a bounded number of the parents that have changed or are due.
+    fn run_controllers(&mut self, state: &mut State, round: &mut Round, now: TimeMs) {
+        for parent in self.reconcile_queue.take_due(now, ROUND_PARENTS) {
+            if let Some(time) = round.reconcile(state, parent, now) {
+                self.reconcile_queue.wake_at(parent, time);
+            }
+        }
     }
 
     /// Places what waits, as far as one round goes.
@@ -467,8 +493,15 @@ impl Leader {
             self.control.shared.changed.send_modify(|n| *n += 1);
             for change in &round.changes {
                 match change {
-                    Change::Sandbox(record) => self.control.shared.waits.changed(record.id.0),
-                    Change::SandboxRemoved(id) => self.control.shared.waits.changed(id.0),
+                    Change::Instance(record) => {
+                        self.control.shared.waits.changed(record.id.0);
+                        if let Parent::Workload { id, .. } = record.parent {
+                            self.control.shared.waits.changed(id.0);
+                        }
+                    }
+                    Change::InstanceRemoved(id) => self.control.shared.waits.changed(id.0),
+                    Change::Workload(record) => self.control.shared.waits.changed(record.id.0),
+                    Change::WorkloadRemoved(id) => self.control.shared.waits.changed(id.0),
                     Change::Job(record) => self.control.shared.waits.changed(record.id.0),
                     Change::Denied(_)
                     | Change::DeniedRemoved(_)
@@ -519,6 +552,21 @@ impl Round {
                 tracing::error!(error = %e, ?command, "an internal command from the leader was rejected")
             }
         }
+    }
+
+    /// Applies a controller's commands, and returns the time of the parent's next visit.
+    fn reconcile(&mut self, state: &mut State, parent: ParentId, now: TimeMs) -> Option<TimeMs> {
+        let reconciled = prism_controllers::reconcile(state, parent, now);
+        for command in &reconciled.commands {
+            match prism_state::decide(state, command, now) {
+                Ok(changes) => self.take(state, changes.changes, changes.actions),
+                Err(error) => {
+                    tracing::warn!(%error, ?command, "a controller command was rejected; retrying");
+                    return Some(now.after(RETRY_DELAY));
+                }
+            }
+        }
+        reconciled.wake_at
     }
 
     fn take(&mut self, state: &mut State, changes: Vec<Change>, actions: Vec<Action>) {

@@ -10,6 +10,7 @@ mod clock;
 mod data_format;
 mod error;
 mod handle;
+pub mod instance_resume;
 mod leader;
 mod leader_state;
 mod restore;

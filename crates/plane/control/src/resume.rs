@@ -1,21 +1,18 @@
-//! Reconciles a worker's tasks and sandboxes with the cluster state when its session starts. The
+//! Reconciles a worker's tasks and instances with the cluster state when its session starts. The
 //! worker sends either a full list or a summary, in which case only the differences are exchanged
 //! ([`prism_protocol::resume`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use prism_protocol::resume::{Compared, Item, Phase, Summary, compare};
-use prism_protocol::{ControlEnd, Hello, Holding, SandboxStatus, ToControl, ToWorker};
+use prism_protocol::resume::{Compared, Holdings, Item, Phase, Summary, compare};
+use prism_protocol::{ControlEnd, Hello, Holding, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, State, TaskResult};
-use prism_types::{
-    InstanceId, InstanceState, JobId, NodeId, Reason, Rejection, RunReport, StopCause, TaskRef,
-    TimeMs,
-};
+use prism_types::{JobId, NodeId, Reason, Rejection, RunReport, StopCause, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use crate::Control;
-use crate::session::sandbox_status;
+use crate::instance_resume::{HeldInstances, digest_items};
 
 /// How long a worker may take to say what it holds where that differs.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
@@ -35,12 +32,7 @@ pub(crate) struct Held {
     tasks: BTreeSet<TaskRef>,
     /// Those that run and that the state may not know to.
     started: Vec<(TaskRef, TimeMs)>,
-    /// Sandboxes that run, or are over and not forgotten.
-    sandboxes: BTreeSet<InstanceId>,
-    /// Those that are only being started.
-    starting: BTreeSet<InstanceId>,
-    /// What it says of sandboxes that the state may not know.
-    news: Vec<(InstanceId, SandboxStatus)>,
+    instances: HeldInstances,
     /// Jobs whose spec it has, with their lanes.
     pub(crate) jobs: BTreeMap<JobId, u32>,
     /// Whether it was summed up: then what is wanted is not listed either.
@@ -53,23 +45,22 @@ impl Held {
         Self {
             tasks: hello.tasks.iter().map(|(task, _)| *task).collect(),
             started: hello.tasks.iter().filter_map(running).collect(),
-            sandboxes: hello.sandboxes.iter().map(|(id, _)| *id).collect(),
-            news: hello.sandboxes.clone(),
+            instances: HeldInstances::listed(&hello.instances),
             ..Self::default()
         }
     }
 
     /// By a summary, once all of it is known.
-    fn summed(items: BTreeSet<Item>) -> Self {
+    fn summed(items: BTreeSet<Item>, differing: &Holdings) -> Self {
         let mut held = Self {
             summed: true,
+            instances: HeldInstances::summed(&items, &differing.instances),
             ..Self::default()
         };
         for item in items {
             match item {
                 Item::Task(task, _) => _ = held.tasks.insert(task),
-                Item::Sandbox(id, Phase::Waiting) => _ = held.starting.insert(id),
-                Item::Sandbox(id, _) => _ = held.sandboxes.insert(id),
+                Item::Instance(..) => {}
                 Item::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
             }
         }
@@ -97,10 +88,7 @@ fn seen(state: &State, node: NodeId) -> Vec<Item> {
         let runs = job.runs();
         items.extend(runs.map(|(task, t)| Item::Task(task, phase(t.started))));
     }
-    items.extend(desired.sandboxes.iter().map(|s| {
-        let started = state.sandbox(s.id).is_some_and(|r| r.started.is_some());
-        Item::Sandbox(s.id, phase(started))
-    }));
+    items.extend(digest_items(state, node));
     items
 }
 
@@ -114,7 +102,7 @@ impl Control {
     ) -> Result<Held, Rejection> {
         let own = self.read(|s| seen(s, node)).await;
         let comparison = match compare(summary, own) {
-            Compared::Known(items) => return Ok(Held::summed(items)),
+            Compared::Known(items) => return Ok(Held::summed(items, &Holdings::default())),
             Compared::Differs(comparison) => comparison,
         };
         let gone = || {
@@ -136,19 +124,12 @@ impl Control {
         let unseen = |t: &&(TaskRef, Holding)| !comparison.sees(Item::Task(t.0, Phase::Running));
         let started = news.tasks.iter().filter(unseen).filter_map(running);
         let started = started.collect();
-        let news = news.sandboxes.iter().filter_map(|(id, status)| {
-            let running = matches!(status, Some(SandboxStatus::Running(_)));
-            let known = running && comparison.sees(Item::Sandbox(*id, Phase::Running));
-            Some((*id, status.clone().filter(|_| !known)?))
-        });
-        let news = news.collect();
         let items = comparison.settle(&answer);
         let items = items.map_err(|why| invalid(&why.to_string()))?;
         tracing::debug!(%node, holds = items.len(), buckets = answer.buckets.len(), "the work on a node differs from the cluster state");
         Ok(Held {
             started,
-            news,
-            ..Held::summed(items)
+            ..Held::summed(items, news)
         })
     }
 
@@ -181,7 +162,10 @@ impl Control {
             let tasks = held.started.clone();
             self.propose(Command::Started { node, tasks }, None).await?;
         }
-        self.reconcile_sandboxes(node, held, &desired).await
+        for report in self.read(|s| held.instances.reports(s, node)).await {
+            self.propose(report, None).await?;
+        }
+        Ok(())
     }
 
     async fn is_single(&self, job: JobId) -> bool {
@@ -206,42 +190,6 @@ impl Control {
         }
     }
 
-    async fn reconcile_sandboxes(
-        &self,
-        node: NodeId,
-        held: &Held,
-        desired: &Desired,
-    ) -> Result<(), Rejection> {
-        for (id, status) in &held.news {
-            if self.read(|s| s.sandbox(*id).is_some()).await {
-                let status = sandbox_status(status.clone());
-                self.report_sandbox(node, *id, status).await?;
-            }
-        }
-        let not_held = |id| !held.sandboxes.contains(&id);
-        for sandbox in desired.sandboxes.iter().filter(|s| not_held(s.id)) {
-            let started = self
-                .read(|s| s.sandbox(sandbox.id).is_some_and(|r| r.started.is_some()))
-                .await;
-            // One that never started is started by `send_rest`; one that did is gone.
-            if started || sandbox.stop {
-                let status = prism_state::SandboxStatus::Gone;
-                self.report_sandbox(node, sandbox.id, status).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn report_sandbox(
-        &self,
-        node: NodeId,
-        id: InstanceId,
-        status: prism_state::SandboxStatus,
-    ) -> Result<(), Rejection> {
-        let report = Command::SandboxReport { node, id, status };
-        self.propose(report, None).await.map(drop)
-    }
-
     /// Tells a worker what it should hold, or, if it has summed up what it holds, what of that it should not.
     pub(crate) async fn send_desired(
         &self,
@@ -250,24 +198,22 @@ impl Control {
         to: &mpsc::Sender<ToWorker>,
     ) {
         let desired = self.read(|s| s.desired_for(node)).await;
-        let tasks = desired
+        let tasks: Vec<TaskRef> = desired
             .jobs
             .iter()
             .flat_map(DesiredJob::runs)
-            .map(|(task, _)| task);
-        let sandboxes = desired.sandboxes.iter().map(|s| s.id);
+            .map(|(task, _)| task)
+            .collect();
         let message = if held.summed {
-            let (tasks, sandboxes): (BTreeSet<_>, BTreeSet<_>) =
-                (tasks.collect(), sandboxes.collect());
-            let ids = held.sandboxes.iter().chain(&held.starting).copied();
+            let tasks: BTreeSet<_> = tasks.into_iter().collect();
             ToWorker::Unwanted {
                 tasks: held.tasks.difference(&tasks).copied().collect(),
-                sandboxes: ids.filter(|id| !sandboxes.contains(id)).collect(),
+                instances: self.read(|s| held.instances.unwanted(s, node)).await,
             }
         } else {
             ToWorker::Desired {
-                tasks: tasks.collect(),
-                sandboxes: sandboxes.collect(),
+                tasks,
+                instances: desired.instances,
             }
         };
         // A worker that is gone already ends its session at once.
@@ -306,42 +252,13 @@ impl Control {
         if !room(to).await {
             return;
         }
-        let desired = self.read(|s| s.desired_for(node)).await;
-        let start = desired
-            .sandboxes
-            .iter()
-            .filter(|s| !s.stop && !held.sandboxes.contains(&s.id));
-        self.start_sandboxes(node, start.map(|s| s.id).collect())
-            .await;
-        // As it is at the moment at which it is said.
-        self.read(|s| self.tell_ended_sandboxes(node, s)).await;
-    }
-
-    /// Which sandboxes of a node are to end, and whose files stay.
-    fn tell_ended_sandboxes(&self, node: NodeId, state: &State) {
-        let here = state
-            .node(node)
-            .into_iter()
-            .flat_map(|n| n.sandboxes())
-            .filter_map(|id| state.sandbox(*id));
-        let (mut kept, mut halt) = (Vec::from_iter(state.sandboxes_kept(node)), Vec::new());
-        let stop = Vec::from_iter(state.sandboxes_deleted(node));
-        for sandbox in here {
-            match sandbox.state {
-                InstanceState::Running => {}
-                _ if sandbox.is_deleted() => {}
-                InstanceState::Stopping => halt.push(sandbox.id),
-                _ => kept.push(sandbox.id),
+        // Sent under the state lock, so that no later order can overtake these.
+        self.read(|s| {
+            for message in held.instances.messages(s, node) {
+                self.tell(node, message);
             }
-        }
-        kept.extend(&halt);
-        // These are known too, and go at once.
-        kept.extend(&stop);
-        self.tell(node, ToWorker::SandboxesKept(kept));
-        if !halt.is_empty() {
-            self.tell(node, ToWorker::SandboxHalt(halt));
-        }
-        self.tell(node, ToWorker::SandboxStop(stop));
+        })
+        .await;
     }
 
     /// Tells a worker which of the jobs that it has are over: they may have come to their end while it was away. False when nobody

@@ -130,11 +130,11 @@ impl Control {
                 .job(JobId(owner))
                 .filter(|_| is_placed)
                 .map(|job| (&job.spec().namespace, &job.spec().attached.0));
-            let sandbox = s
-                .sandbox(InstanceId(owner))
+            let instance = s
+                .instance(InstanceId(owner))
                 .filter(|it| it.node == Some(node))
-                .map(|it| (&it.spec.namespace, &it.spec.attached.0));
-            let (namespace, attached) = job.or(sandbox)?;
+                .map(|it| (&it.spec.namespace, &it.spec.attached));
+            let (namespace, attached) = job.or(instance)?;
             s.secret(namespace, name)
                 .filter(|_| attached.secrets.iter().any(|used| used.name == name))
                 .cloned()

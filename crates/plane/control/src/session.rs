@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::resume::Summary;
-use prism_protocol::{ControlEnd, Hello, NodeRpc, SandboxStatus, ToControl, ToWorker};
+use prism_protocol::{ControlEnd, Hello, NodeRpc, ToControl, ToWorker};
 use prism_scheduler::{JOBS_MAX, NodeView};
 use prism_state::{Command, Metric, Registration, Reply, TaskResult};
 use prism_store::BoxFuture;
@@ -357,9 +357,8 @@ impl Control {
                 let results = outcomes.into_iter().map(task_result).collect();
                 (tasks, Command::Finished { node, results })
             }
-            ToControl::Sandbox { id, status } => {
-                let status = sandbox_status(status);
-                (Vec::new(), Command::SandboxReport { node, id, status })
+            ToControl::Status { id, status } => {
+                (Vec::new(), Command::InstanceReport { node, id, status })
             }
         };
         let answer = self.send(command.into()).await?;
@@ -461,12 +460,5 @@ fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
         stderr_tail: o.tail.into(),
         error_summary,
         output: None,
-    }
-}
-
-pub(crate) fn sandbox_status(status: SandboxStatus) -> prism_state::SandboxStatus {
-    match status {
-        SandboxStatus::Running(at) => prism_state::SandboxStatus::Running { at },
-        SandboxStatus::Exited(report) => prism_state::SandboxStatus::Exited(report),
     }
 }

@@ -168,9 +168,9 @@ impl Control {
                 let id = &snapshot.info.id;
                 let is_due = |s: &State| {
                     let namespace = snapshot_namespace(s, &snapshot).map(|n| &n.name);
-                    let mut there = s.sandboxes().filter(|b| !b.state.is_final() || b.is_kept());
+                    let mut there = s.instances().filter(|b| !b.state.is_final() || b.is_kept());
                     s.limits(namespace, self.now()).age == Some(age)
-                        && !there.any(|b| b.spec.snapshot.as_ref() == Some(id))
+                        && !there.any(|b| b.spec.snapshot() == Some(id.as_str()))
                 };
                 if self.read(is_due).await
                     && node

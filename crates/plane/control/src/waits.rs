@@ -1,4 +1,4 @@
-//! Change notifications for a single job or sandbox. A commit wakes only the waiters it affects,
+//! Change notifications for a single job, instance or workload. A commit wakes only the waiters it affects,
 //! which avoids a thundering herd.
 
 use std::collections::HashMap;

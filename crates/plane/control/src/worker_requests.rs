@@ -164,8 +164,8 @@ impl Control {
                 .map(|job| &job.spec().image);
             of_job
                 .or(s
-                    .sandbox(prism_types::InstanceId(owner))
-                    .map(|it| &it.spec.image))
+                    .instance(prism_types::InstanceId(owner))
+                    .map(|it| it.spec.image()))
                 .cloned()
         };
         let prism_spec::ImageRef::Named(name) = self.read(image).await? else {

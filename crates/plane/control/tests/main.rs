@@ -2,5 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod instances;
 mod lead;
 mod restore;

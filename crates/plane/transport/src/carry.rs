@@ -171,16 +171,15 @@ async fn feed<M: SessionMessage>(
     finish: &Notify,
 ) -> WireError {
     while let Some(message) = from.recv().await {
-        let Some(body) = message.encode(version) else {
-            continue;
-        };
-        let message = Outgoing {
-            kind: Kind::Message,
-            number: 0,
-            body,
-        };
-        if lanes.session.send(message).await.is_err() {
-            return WireError::Over;
+        for body in message.encode_all(version) {
+            let message = Outgoing {
+                kind: Kind::Message,
+                number: 0,
+                body,
+            };
+            if lanes.session.send(message).await.is_err() {
+                return WireError::Over;
+            }
         }
     }
     finish.notify_one();

@@ -17,8 +17,13 @@ const TAG_RETURNED: u8 = 4;
 
 /// A session message with an encoding for each of [`crate::PROTOCOL_VERSIONS`].
 pub trait SessionMessage: Sized {
-    /// Encodes the message, or returns `None` if `version` cannot express it.
+    /// Encodes the message, or returns `None` if `version` cannot express it as one message.
     fn encode(self, version: u16) -> Option<Vec<u8>>;
+
+    /// Encodes the message as any number of messages, omitting what `version` cannot express.
+    fn encode_all(self, version: u16) -> Vec<Vec<u8>> {
+        self.encode(version).into_iter().collect()
+    }
 
     /// Decodes a message, or returns `None` if it is malformed in `version`.
     fn decode(version: u16, bytes: &[u8]) -> Option<Self>;
@@ -50,6 +55,17 @@ impl SessionMessage for ToControl {
 }
 
 impl SessionMessage for ToWorker {
+    fn encode_all(self, version: u16) -> Vec<Vec<u8>> {
+        match self {
+            // Legacy versions have one message for each desired state.
+            Self::Apply(orders) if version < NAMED => orders
+                .chunk_by(|a, b| a.desired == b.desired)
+                .filter_map(|batch| Self::Apply(batch.to_vec()).encode(version))
+                .collect(),
+            message => message.encode(version).into_iter().collect(),
+        }
+    }
+
     fn encode(self, version: u16) -> Option<Vec<u8>> {
         if version < NAMED {
             return legacy::ToWorker::encode(self, version);

@@ -111,6 +111,10 @@ impl Request {
             | Self::Channel { .. }
             | Self::SnapshotCall { .. }
             | Self::IsStopped { .. } => versions::STAGING,
+            Self::Output {
+                of: LogOf::Instance(_),
+                ..
+            } => versions::NAMED,
             _ => versions::OLDEST,
         }
     }

@@ -3,13 +3,19 @@
 use std::sync::Arc;
 
 use prism_protocol::{AssignedTask, JobBundle, ToControl, ToWorker};
-use prism_spec::{WireKind, parse_sandbox_wire, parse_wire};
+use prism_spec::{
+    InstanceOrder, InstanceSpec, WireKind, parse_sandbox_wire, parse_wire, parse_workload_request,
+};
 use prism_state::{
     Command, DataFormat, Role, State, Submission, decide, decode_event, decode_results,
 };
 use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
-use prism_types::{InstanceId, JobId, TaskRef, TimeMs, TokenId};
+use prism_types::{
+    DesiredState, InstanceId, InstancePhase, InstanceStatus, JobId, RunReport, TaskRef, TimeMs,
+    TokenId,
+};
 
+use super::texts::WORKLOAD_JSON;
 use super::{Feed, Parser, said};
 
 const SPECS: [&str; 3] = [
@@ -34,6 +40,20 @@ fn messages() -> Vec<Vec<u8>> {
         blobs: Vec::new(),
     });
     let sandbox = parse_sandbox_wire(b"{\"name\": \"s\"}");
+    let workload = parse_workload_request(WORKLOAD_JSON.as_bytes(), &Default::default());
+    let id = InstanceId::new(1, 2);
+    let start = |spec| {
+        ToWorker::Apply(vec![InstanceOrder {
+            id,
+            generation: 1,
+            desired: DesiredState::Running,
+            spec: Some(spec),
+        }])
+    };
+    let backoff = InstancePhase::Backoff {
+        last: RunReport::not_started(TimeMs(5), "no such program"),
+        retry_at: TimeMs(9),
+    };
     let assigned = AssignedTask {
         index: 1,
         attempt: 1,
@@ -43,7 +63,8 @@ fn messages() -> Vec<Vec<u8>> {
         bundle.ok().map(|b| ToWorker::Job(Box::new(b))),
         sandbox
             .ok()
-            .map(|s| ToWorker::SandboxStart(vec![(InstanceId::new(1, 2), Arc::new(s))])),
+            .map(|s| start(Arc::new(InstanceSpec::from(&s)))),
+        workload.ok().map(|w| start(w.instance)),
         Some(ToWorker::Assign {
             job,
             lanes: 4,
@@ -53,6 +74,10 @@ fn messages() -> Vec<Vec<u8>> {
     ];
     let to_control = [
         ToControl::Started(vec![(task(), TimeMs(5))]),
+        ToControl::Status {
+            id,
+            status: InstanceStatus::new(1, backoff),
+        },
         ToControl::Returned(vec![task(), task()]),
     ];
     let mut seeds = Vec::new();

@@ -20,7 +20,7 @@ fn told() -> Told {
     let tasks = (0..300).map(|n| (task(n), Holding::Running(TimeMs(5))));
     let holdings = Holdings {
         tasks: tasks.collect(),
-        sandboxes: vec![(InstanceId::new(1, 3), None)],
+        instances: vec![(InstanceId::new(1, 3), None)],
         jobs: vec![(JobId::new(1, 2), 4)],
     };
     Told::new([7; 16], holdings)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use prism_api::ROUTES;
 use prism_spec::{
     BeamRow, Columns, Document, Last, MetricScanner, WireKind, last_object, parse_file,
-    parse_sandbox_wire, parse_wire,
+    parse_sandbox_wire, parse_wire, parse_workload_request,
 };
 
 use super::{Feed, Parser, said, texts};
@@ -21,6 +21,7 @@ const TASKS_JSON: &str = r#"{"job": "a", "tasks": [{"name": "t", "command": ["x"
 const FILES_JSON: &str = r#"{"job": "a", "script": {"path": "x.py", "content": "print()"}, "files": [{"path": "a/b", "content_base64": "AAEC", "mode": "0755"}]}"#;
 const SWEEP_JSON: &str = r#"{"sweep": "s", "command": ["x", "{lr}"], "space": {"lr": {"uniform": [0, 1], "steps": 4}, "k": {"choice": [1, "a"]}}, "search": "grid", "runners": {"r": {"command": ["y"]}}}"#;
 const SANDBOX_JSON: &str = r#"{"name": "s", "image": "debian:13", "resources": {"memory": "64Mi"}, "pids": 9, "env": {"A": "b"}, "timeout": "1h", "labels": {"a": "b"}}"#;
+pub(super) const WORKLOAD_JSON: &str = r#"{"workload": "w", "kind": "process", "command": ["x"], "replicas": 2, "restart": {"policy": "on-failure", "max_retries": 3}, "grace": "5s", "env": {"A": "b"}}"#;
 
 fn file(name: &'static str) -> Feed {
     Box::new(move |input| match parse_file(name, input) {
@@ -111,6 +112,12 @@ pub(super) const SANDBOX: Parser = Parser {
     name: "sandbox-request",
     seeds: || texts(&[SANDBOX_JSON, "{}"]),
     make: || Box::new(|input| said(parse_sandbox_wire(input))),
+    quick: 8_000,
+};
+pub(super) const WORKLOAD: Parser = Parser {
+    name: "workload-request",
+    seeds: || texts(&[WORKLOAD_JSON]),
+    make: || Box::new(|input| said(parse_workload_request(input, &Default::default()))),
     quick: 8_000,
 };
 pub(super) const BODIES: Parser = Parser {

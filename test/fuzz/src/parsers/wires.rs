@@ -113,7 +113,7 @@ fn of_worker() -> Vec<Vec<u8>> {
             capacity: Default::default(),
             facts: Default::default(),
             tasks: Vec::new(),
-            sandboxes: Vec::new(),
+            instances: Vec::new(),
         },
         summary: told.summary(),
     }));
@@ -121,7 +121,7 @@ fn of_worker() -> Vec<Vec<u8>> {
         buckets: vec![0, 3],
         holdings: Holdings {
             tasks: vec![(super::records::task(), Holding::Waiting)],
-            sandboxes: vec![(InstanceId::new(1, 2), None)],
+            instances: vec![(InstanceId::new(1, 2), None)],
             jobs: vec![(JobId::new(1, 2), 4)],
         },
     }));
@@ -211,7 +211,7 @@ fn calls() -> Vec<Vec<u8>> {
         ToWorker::Compare(vec![[8; 16]; 5]),
         ToWorker::Unwanted {
             tasks: vec![super::records::task()],
-            sandboxes: vec![InstanceId::new(1, 2)],
+            instances: vec![InstanceId::new(1, 2)],
         },
         ToWorker::Recall(JobId::new(1, 2)),
     ];

@@ -197,7 +197,7 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
         capacity: Default::default(),
         facts: Default::default(),
         tasks: Vec::new(),
-        sandboxes: Vec::new(),
+        instances: Vec::new(),
     };
     // It holds something that no leader knows of, and is asked what.
     let tasks = (0..40_u32).map(|index| {

@@ -33,7 +33,7 @@ pub(crate) enum ToControl {
 
 impl ToControl {
     pub(crate) fn encode(message: Current, version: u16) -> Option<Vec<u8>> {
-        postcard::to_stdvec(&Self::from_current(message).supported_in(version)?).ok()
+        postcard::to_stdvec(&Self::from_current(message)?.supported_in(version)?).ok()
     }
 
     pub(crate) fn decode(version: u16, bytes: &[u8]) -> Option<Current> {
@@ -48,24 +48,24 @@ impl ToControl {
         }
     }
 
-    fn from_current(message: Current) -> Self {
-        match message {
+    fn from_current(message: Current) -> Option<Self> {
+        Some(match message {
             Current::Hello(hello) => Self::Hello(Box::new(Hello::from_current(*hello))),
             Current::Heartbeat { readings, credits } => Self::Heartbeat { readings, credits },
             Current::Started(tasks) => Self::Started(tasks),
             Current::Finished(outcomes) => Self::Finished(outcomes),
             Current::Returned(tasks) => Self::Returned(tasks),
             Current::Progress(metrics) => Self::Progress(metrics),
-            Current::Sandbox { id, status } => Self::Sandbox {
+            Current::Status { id, status } => Self::Sandbox {
                 id,
-                status: SandboxStatus::from_current(status),
+                status: SandboxStatus::from_current(status)?,
             },
             Current::Renew { sent } => Self::Renew { sent },
             Current::Resume(resume) => Self::Resume(Box::new(Resume::from_current(*resume))),
             Current::Held(difference) => Self::Held(Difference::from_current(*difference)),
             Current::LogsHeld(ids) => Self::LogsHeld(ids),
             Current::Want(number, want) => Self::Want(number, want),
-        }
+        })
     }
 
     fn into_current(self) -> Current {
@@ -82,7 +82,7 @@ impl ToControl {
             }
             Self::Returned(tasks) => Current::Returned(tasks),
             Self::Progress(metrics) => Current::Progress(metrics),
-            Self::Sandbox { id, status } => Current::Sandbox {
+            Self::Sandbox { id, status } => Current::Status {
                 id,
                 status: status.into_current(),
             },

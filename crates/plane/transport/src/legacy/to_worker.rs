@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use prism_protocol::resume::Sum;
 use prism_protocol::{AssignedTask, DataAnswer, JobBundle, StopWhy, ToWorker as Current};
-use prism_spec::{Attachments, JobSpec, SandboxSpec};
-use prism_types::{Id, InstanceId, JobId, Keyed, Name, TaskRef};
+use prism_spec::{Attachments, InstanceOrder, InstanceSpec, JobSpec, SandboxSpec};
+use prism_types::{DesiredState, Id, InstanceId, JobId, Keyed, Name, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::versions::STAGING;
@@ -52,22 +52,24 @@ pub(crate) enum ToWorker {
 impl ToWorker {
     pub(crate) fn encode(message: Current, version: u16) -> Option<Vec<u8>> {
         let message = match message {
-            Current::Desired { tasks, sandboxes } => Self::Desired { tasks, sandboxes },
+            Current::Desired {
+                tasks,
+                instances: sandboxes,
+            } => Self::Desired { tasks, sandboxes },
             Current::Job(bundle) => return encode_job(&bundle, version),
             Current::Assign { job, lanes, tasks } => Self::Assign { job, lanes, tasks },
             Current::Stop { tasks, why } => Self::Stop { tasks, why },
             Current::Ack(tasks) => Self::Ack(tasks),
             Current::Recall(job) => Self::Recall(job),
             Current::JobOver(job) => Self::JobOver(job),
-            Current::SandboxStart(specs) => Self::SandboxStart(specs),
-            Current::SandboxStop(ids) => Self::SandboxStop(ids),
+            Current::Apply(orders) => Self::from_orders(&orders, version)?,
             Current::Renewed { sent } => Self::Renewed { sent },
             Current::Compare(sums) => Self::Compare(sums),
-            Current::Unwanted { tasks, sandboxes } => Self::Unwanted { tasks, sandboxes },
-            // Version 3 cannot keep the files of a stopped sandbox.
-            Current::SandboxHalt(ids) if version < STAGING => Self::SandboxStop(ids),
-            Current::SandboxHalt(ids) => Self::SandboxHalt(ids),
-            Current::SandboxesKept(ids) => Self::SandboxesKept(ids),
+            Current::Unwanted {
+                tasks,
+                instances: sandboxes,
+            } => Self::Unwanted { tasks, sandboxes },
+            Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
             Current::Given(number, answer) => Self::Given(number, answer),
         };
@@ -77,22 +79,48 @@ impl ToWorker {
     pub(crate) fn decode(version: u16, bytes: &[u8]) -> Option<Current> {
         let (message, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         Some(match message.supported_in(version)? {
-            Self::Desired { tasks, sandboxes } => Current::Desired { tasks, sandboxes },
+            Self::Desired { tasks, sandboxes } => Current::Desired {
+                tasks,
+                instances: sandboxes,
+            },
             Self::Job(job) => Current::Job(Box::new(decode_job(job, rest, version)?)),
             Self::Assign { job, lanes, tasks } => Current::Assign { job, lanes, tasks },
             Self::Stop { tasks, why } => Current::Stop { tasks, why },
             Self::Ack(tasks) => Current::Ack(tasks),
             Self::Recall(job) => Current::Recall(job),
             Self::JobOver(job) => Current::JobOver(job),
-            Self::SandboxStart(specs) => Current::SandboxStart(attach(specs, rest, version)?),
-            Self::SandboxStop(ids) => Current::SandboxStop(ids),
+            Self::SandboxStart(specs) => start_orders(attach(specs, rest, version)?),
+            Self::SandboxStop(ids) => stop_orders(ids, DesiredState::Deleted),
             Self::Renewed { sent } => Current::Renewed { sent },
             Self::Compare(sums) => Current::Compare(sums),
-            Self::Unwanted { tasks, sandboxes } => Current::Unwanted { tasks, sandboxes },
-            Self::SandboxHalt(ids) => Current::SandboxHalt(ids),
-            Self::SandboxesKept(ids) => Current::SandboxesKept(ids),
+            Self::Unwanted { tasks, sandboxes } => Current::Unwanted {
+                tasks,
+                instances: sandboxes,
+            },
+            Self::SandboxHalt(ids) => stop_orders(ids, DesiredState::Stopped),
+            Self::SandboxesKept(ids) => Current::InstancesKept(ids),
             Self::LogOwners(owners) => Current::LogOwners(owners),
             Self::Given(number, answer) => Current::Given(number, answer),
+        })
+    }
+
+    /// Converts orders that share one desired state. Only sandboxes can be started.
+    fn from_orders(orders: &[InstanceOrder], version: u16) -> Option<Self> {
+        let desired = orders.first()?.desired;
+        if orders.iter().any(|order| order.desired != desired) {
+            return None;
+        }
+        let ids = orders.iter().map(|order| order.id);
+        Some(match desired {
+            DesiredState::Running => {
+                let specs = orders.iter().filter_map(|order| {
+                    Some((order.id, Arc::new(order.spec.as_ref()?.to_sandbox()?)))
+                });
+                Self::SandboxStart(specs.collect())
+            }
+            DesiredState::Stopped if version >= STAGING => Self::SandboxHalt(ids.collect()),
+            // Version 3 cannot keep the files of a stopped sandbox.
+            DesiredState::Stopped | DesiredState::Deleted => Self::SandboxStop(ids.collect()),
         })
     }
 
@@ -120,6 +148,26 @@ impl ToWorker {
             _ => Some(bytes),
         }
     }
+}
+
+fn start_orders(specs: SandboxSpecs) -> Current {
+    let orders = specs.into_iter().map(|(id, spec)| InstanceOrder {
+        id,
+        generation: 0,
+        desired: DesiredState::Running,
+        spec: Some(Arc::new(InstanceSpec::from(&*spec))),
+    });
+    Current::Apply(orders.collect())
+}
+
+fn stop_orders(ids: Vec<InstanceId>, desired: DesiredState) -> Current {
+    let orders = ids.into_iter().map(|id| InstanceOrder {
+        id,
+        generation: 0,
+        desired,
+        spec: None,
+    });
+    Current::Apply(orders.collect())
 }
 
 /// Moves the attachments that follow [`ToWorker::SandboxStart`] into their specs.

@@ -2,7 +2,10 @@
 
 use prism_protocol::resume::{self, Summary};
 use prism_protocol::{self as current, Holding, NodeFacts};
-use prism_types::{InstanceId, JobId, Labels, Name, NodeId, Resources, RunReport, TaskRef, TimeMs};
+use prism_types::{
+    InstanceId, InstancePhase, InstanceStatus, JobId, Labels, Name, NodeId, Resources, RunReport,
+    StopCause, TaskRef, TimeMs,
+};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -45,7 +48,7 @@ pub(crate) enum SandboxStatus {
 impl Hello {
     pub(super) fn from_current(mut hello: current::Hello) -> Self {
         hello.offers_into_labels();
-        let convert = |(id, status)| (id, SandboxStatus::from_current(status));
+        let convert = |(id, status)| Some((id, SandboxStatus::from_current(status)?));
         Self {
             node: hello.node,
             name: hello.name,
@@ -53,7 +56,7 @@ impl Hello {
             capacity: hello.capacity,
             facts: hello.facts,
             tasks: hello.tasks,
-            sandboxes: hello.sandboxes.into_iter().map(convert).collect(),
+            sandboxes: hello.instances.into_iter().filter_map(convert).collect(),
         }
     }
 
@@ -64,7 +67,7 @@ impl Hello {
             capacity: self.capacity,
             facts: self.facts,
             tasks: self.tasks,
-            sandboxes: self.sandboxes.into_iter().map(convert).collect(),
+            instances: self.sandboxes.into_iter().map(convert).collect(),
             ..current::Hello::empty(self.node, self.name)
         };
         hello.offers_from_labels();
@@ -106,8 +109,9 @@ impl Difference {
 
 impl Holdings {
     fn from_current(holdings: resume::Holdings) -> Self {
-        let sandboxes = holdings.sandboxes.into_iter();
-        let sandboxes = sandboxes.map(|(id, status)| (id, status.map(SandboxStatus::from_current)));
+        let sandboxes = holdings.instances.into_iter();
+        let sandboxes =
+            sandboxes.map(|(id, status)| (id, status.and_then(SandboxStatus::from_current)));
         Self {
             tasks: holdings.tasks,
             sandboxes: sandboxes.collect(),
@@ -120,27 +124,35 @@ impl Holdings {
         let sandboxes = sandboxes.map(|(id, status)| (id, status.map(SandboxStatus::into_current)));
         resume::Holdings {
             tasks: self.tasks,
-            sandboxes: sandboxes.collect(),
+            instances: sandboxes.collect(),
             jobs: self.jobs,
         }
     }
 }
 
 impl SandboxStatus {
-    pub(super) fn from_current(status: current::SandboxStatus) -> Self {
-        match status {
-            current::SandboxStatus::Running(since) => Self::Running(since),
-            current::SandboxStatus::Exited(report) => Self::Exited(report),
+    /// Returns `None` for a backoff, which legacy versions see as a start in progress.
+    pub(super) fn from_current(status: InstanceStatus) -> Option<Self> {
+        match status.phase {
+            InstancePhase::Running { since } => Some(Self::Running(since)),
+            InstancePhase::Backoff { .. } => None,
+            InstancePhase::Exited(report) => Some(Self::Exited(report)),
+            // A legacy leader needs an exit to complete a stop.
+            InstancePhase::Gone => Some(Self::Exited(RunReport {
+                cause: StopCause::Lost,
+                ..RunReport::not_started(TimeMs(0), "it is no longer running on its node")
+            })),
         }
     }
 
-    pub(super) fn into_current(self) -> current::SandboxStatus {
-        match self {
-            Self::Running(since) => current::SandboxStatus::Running(since),
+    pub(super) fn into_current(self) -> InstanceStatus {
+        let phase = match self {
+            Self::Running(since) => InstancePhase::Running { since },
             Self::Exited(mut report) => {
                 report.infer_legacy_notes();
-                current::SandboxStatus::Exited(report)
+                InstancePhase::Exited(report)
             }
-        }
+        };
+        InstanceStatus::new(0, phase)
     }
 }

@@ -1,10 +1,8 @@
 //! Every session message with its bytes in version 9. The bytes never change.
 
-use std::sync::Arc;
-
 use prism_protocol::resume::{Difference, Holdings, Summary};
 use prism_protocol::*;
-use prism_types::{Id, TimeMs};
+use prism_types::{DesiredState, Id, InstancePhase, InstanceStatus, TimeMs};
 
 use super::samples::*;
 
@@ -25,9 +23,9 @@ pub fn to_control() -> Vec<(ToControl, Vec<u8>)> {
         value: 2.0,
         line: "l".into(),
     }]);
-    let exited = M::Sandbox {
+    let exited = M::Status {
         id: SANDBOX,
-        status: SandboxStatus::Exited(report()),
+        status: InstanceStatus::new(0, InstancePhase::Exited(report())),
     };
     let summary = Summary {
         nonce: [200; 16],
@@ -42,7 +40,7 @@ pub fn to_control() -> Vec<(ToControl, Vec<u8>)> {
         buckets: vec![9],
         holdings: Holdings {
             tasks: vec![(TASK, Holding::Over)],
-            sandboxes: vec![(SANDBOX, None)],
+            instances: vec![(SANDBOX, None)],
             jobs: vec![(JOB, 6)],
         },
     }));
@@ -70,7 +68,7 @@ pub fn to_worker() -> Vec<(ToWorker, Vec<u8>)> {
     use ToWorker as M;
     let desired = M::Desired {
         tasks: vec![TASK],
-        sandboxes: vec![SANDBOX],
+        instances: vec![SANDBOX],
     };
     let job = job_message(job_spec());
     let assign = M::Assign {
@@ -88,11 +86,11 @@ pub fn to_worker() -> Vec<(ToWorker, Vec<u8>)> {
     };
     let mut spec = sandbox_spec();
     spec.attached.devices.push("kvm".parse().unwrap());
-    let start = M::SandboxStart(vec![(SANDBOX, Arc::new(spec))]);
+    let start = M::Apply(vec![start_order(&spec)]);
     let attachments = b"\x01\x13{\"devices\":[\"kvm\"]}";
     let unwanted = M::Unwanted {
         tasks: vec![TASK],
-        sandboxes: vec![SANDBOX],
+        instances: vec![SANDBOX],
     };
     let owners = M::LogOwners(vec![(Id(7), Some("ns".parse().unwrap()))]);
     let given = M::Given(4, Ok(DataAnswer::bytes("z")));
@@ -105,12 +103,12 @@ pub fn to_worker() -> Vec<(ToWorker, Vec<u8>)> {
         case(M::Recall(JOB), &[&[5, 7]]),
         case(M::JobOver(JOB), &[&[6, 7]]),
         case(start, &[&[7, 1, 8], SANDBOX_SPEC_BYTES, attachments]),
-        case(M::SandboxStop(vec![SANDBOX]), &[&[8, 1, 8]]),
+        case(M::Apply(vec![order(DesiredState::Deleted)]), &[&[8, 1, 8]]),
         case(M::Renewed { sent: 5 }, &[&[9, 5]]),
         case(M::Compare(vec![[200; 16]]), &[&[10, 1], &[200; 16]]),
         case(unwanted, &[&[11, 1, 7, 3, 1, 1, 8]]),
-        case(M::SandboxHalt(vec![SANDBOX]), &[&[12, 1, 8]]),
-        case(M::SandboxesKept(vec![SANDBOX]), &[&[13, 1, 8]]),
+        case(M::Apply(vec![order(DesiredState::Stopped)]), &[&[12, 1, 8]]),
+        case(M::InstancesKept(vec![SANDBOX]), &[&[13, 1, 8]]),
         case(owners, &[&[14, 1, 7, 1], b"\x02ns"]),
         case(given, &[&[15, 4, 0, 1], b"\x01z"]),
     ]

@@ -1,10 +1,11 @@
 //! Tests compatibility with versions 3 and 9.
 
-use std::sync::Arc;
-
 use prism_protocol::{ToControl, ToWorker};
 use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
-use prism_types::{MilliGpu, Millis, RunNote, RunNotes, TimeMs};
+use prism_types::{
+    DesiredState, InstancePhase, InstanceStatus, MilliGpu, Millis, RunNote, RunNotes, StopCause,
+    TimeMs,
+};
 
 use super::golden::{self, assert_layout};
 use super::samples::*;
@@ -26,7 +27,7 @@ fn version_3_keeps_its_released_bytes() {
     }
     let bytes = [&[1, 7][..], JOB_SPEC_BYTES, b"\x01\x01h\x01z"].concat();
     assert_layout(3, job_message(job_spec()), &bytes);
-    let start = ToWorker::SandboxStart(vec![(SANDBOX, Arc::new(sandbox_spec()))]);
+    let start = ToWorker::Apply(vec![start_order(&sandbox_spec())]);
     assert_layout(3, start, &[&[7, 1, 8][..], SANDBOX_SPEC_BYTES].concat());
 }
 
@@ -44,7 +45,7 @@ fn version_3_neither_sends_nor_accepts_later_messages() {
 
 #[test]
 fn version_3_removes_a_halted_sandbox() {
-    let halt = ToWorker::SandboxHalt(vec![SANDBOX]);
+    let halt = ToWorker::Apply(vec![order(DesiredState::Stopped)]);
     assert_eq!(halt.encode(3), Some(vec![8, 1, 8]));
 }
 
@@ -88,4 +89,39 @@ fn notes_are_inferred_only_before_version_10() {
         report.notes = notes;
         assert_eq!(received, Some(ToControl::Finished(vec![outcome(report)])));
     }
+}
+
+#[test]
+fn mixed_orders_are_split_in_order_before_version_10() {
+    let batches = [
+        vec![order(DesiredState::Stopped)],
+        vec![start_order(&sandbox_spec())],
+        vec![order(DesiredState::Deleted); 2],
+    ];
+    let mixed = ToWorker::Apply(batches.concat());
+    let received = |version| -> Vec<ToWorker> {
+        let bodies = mixed.clone().encode_all(version);
+        bodies
+            .iter()
+            .map(|body| ToWorker::decode(version, body).unwrap())
+            .collect()
+    };
+    assert_eq!(received(9), batches.map(ToWorker::Apply));
+    assert_eq!(received(10), std::slice::from_ref(&mixed));
+}
+
+#[test]
+fn version_9_reports_a_gone_instance_as_an_unversioned_exit() {
+    let status = InstanceStatus::new(4, InstancePhase::Gone);
+    let bytes = ToControl::Status {
+        id: SANDBOX,
+        status,
+    }
+    .encode(9)
+    .unwrap();
+    let Some(ToControl::Status { status, .. }) = ToControl::decode(9, &bytes) else {
+        panic!("expected a status");
+    };
+    assert_eq!(status.generation, 0);
+    assert!(matches!(status.phase, InstancePhase::Exited(run) if run.cause == StopCause::Lost));
 }

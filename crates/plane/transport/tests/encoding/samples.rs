@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use prism_protocol::*;
-use prism_spec::{Backoff, ImageRef, IsolationSpec, JobSpec, SandboxSpec, WireKind};
+use prism_spec::{
+    Backoff, ImageRef, InstanceOrder, InstanceSpec, IsolationSpec, JobSpec, SandboxSpec, WireKind,
+};
 use prism_types::{
-    Bytes, ExitStatus, Id, InstanceId, JobId, MilliCpu, Millis, NodeId, Resources, RunReport,
-    StopCause, TaskRef, TimeMs,
+    Bytes, DesiredState, ExitStatus, Id, InstanceId, InstancePhase, InstanceStatus, JobId,
+    MilliCpu, Millis, NodeId, Resources, RunReport, StopCause, TaskRef, TimeMs,
 };
 
 pub const JOB: JobId = JobId(Id(7));
@@ -73,7 +75,10 @@ pub fn hello() -> Hello {
             ..NodeFacts::default()
         },
         tasks: vec![(TASK, Holding::Running(TimeMs(5)))],
-        sandboxes: vec![(SANDBOX, SandboxStatus::Running(TimeMs(6)))],
+        instances: vec![(
+            SANDBOX,
+            InstanceStatus::new(0, InstancePhase::Running { since: TimeMs(6) }),
+        )],
         ..Hello::empty(NodeId(Id(9)), "n".parse().unwrap())
     }
 }
@@ -148,5 +153,21 @@ pub fn sandbox_spec() -> SandboxSpec {
         timeout: Some(Millis(5)),
         labels: Default::default(),
         attached: Default::default(),
+    }
+}
+
+pub fn order(desired: DesiredState) -> InstanceOrder {
+    InstanceOrder {
+        id: SANDBOX,
+        generation: 0,
+        desired,
+        spec: None,
+    }
+}
+
+pub fn start_order(spec: &SandboxSpec) -> InstanceOrder {
+    InstanceOrder {
+        spec: Some(Arc::new(InstanceSpec::from(spec))),
+        ..order(DesiredState::Running)
     }
 }

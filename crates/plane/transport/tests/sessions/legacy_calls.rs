@@ -1,6 +1,6 @@
 //! Tests node calls against the bytes that released versions send.
 
-use prism_protocol::{DataAnswer, DataCall, NodeRpc};
+use prism_protocol::{DataAnswer, DataCall, LogOf, NodeRpc, Stream};
 use prism_transport::RemoteNode;
 use prism_types::{FailureCause, Id, InstanceId, Reason, RunNote, RunNotes};
 use tokio::io::AsyncWriteExt;
@@ -64,4 +64,13 @@ async fn a_version_9_exec_report_gains_its_notes() {
         exec.report.unwrap().notes,
         RunNotes::from(RunNote::ProcessLimit)
     );
+}
+
+#[tokio::test]
+async fn version_9_is_not_asked_for_instance_logs() {
+    let (link, _stream, _carried) = raw_worker_at(9, 4096).await;
+    let output = link
+        .node
+        .output(LogOf::Instance(SANDBOX), Stream::Stdout, 0, 64, None);
+    assert_eq!(output.await.unwrap_err().reason, Reason::Unsupported);
 }

@@ -1,0 +1,46 @@
+//! Controllers decide which instances should exist. They are pure and level-triggered: the result
+//! depends only on the state and the time, so a new leader continues where the last one stopped.
+//!
+//! In each round, before placement, the leader calls [`reconcile`] for the parents that
+//! [`ReconcileQueue::take_due`] returns, and applies the commands in order. If one is rejected, it
+//! drops the rest and visits the parent again after [`RETRY_DELAY`]. It passes every change,
+//! including the controllers' own, to [`ReconcileQueue::observe`].
+
+#![forbid(unsafe_code)]
+
+mod queue;
+mod workload;
+
+use prism_state::{Command, State};
+use prism_types::{Millis, TimeMs, WorkloadId};
+
+pub use queue::ReconcileQueue;
+
+/// Delay before a parent is visited again after one of its commands was rejected.
+pub const RETRY_DELAY: Millis = Millis(1_000);
+
+/// Maximum number of commands from one visit. Their changes cause the next visit.
+pub const MAX_COMMANDS: usize = 256;
+
+/// An object whose instances a controller manages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ParentId {
+    /// A workload.
+    Workload(WorkloadId),
+}
+
+/// The result of one visit to a parent.
+#[derive(Debug, Default)]
+pub struct Reconciled {
+    /// Commands to apply, in order.
+    pub commands: Vec<Command>,
+    /// When to visit the parent again if nothing changes. Always in the future.
+    pub wake_at: Option<TimeMs>,
+}
+
+/// Returns the next steps that bring a parent's instances closer to its spec.
+pub fn reconcile(state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
+    match parent {
+        ParentId::Workload(id) => workload::reconcile(state, id, now).unwrap_or_default(),
+    }
+}

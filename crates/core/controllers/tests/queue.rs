@@ -1,0 +1,46 @@
+//! Tests which parents are visited, and when.
+
+use prism_controllers::{ParentId, ReconcileQueue};
+use prism_types::{Id, TimeMs, WorkloadId};
+
+use crate::cluster::*;
+
+const FIRST: ParentId = ParentId::Workload(WORKLOAD);
+const SECOND: ParentId = ParentId::Workload(WorkloadId(Id(8)));
+
+#[test]
+fn a_converged_workload_needs_no_visit() {
+    let mut cluster = TestCluster::running(&[2], spec("a", 2));
+    cluster.register(1, 2);
+    assert_eq!(cluster.queue.next_wake(), None);
+}
+
+#[test]
+fn several_changes_cause_one_visit() {
+    let mut cluster = TestCluster::new(&[]);
+    cluster.apply(spec("a", 1));
+    cluster.apply(spec("b", 1));
+    assert_eq!(cluster.queue.take_due(cluster.now, 8), [FIRST]);
+}
+
+#[test]
+fn the_earliest_timer_fires_once() {
+    let mut queue = ReconcileQueue::default();
+    for time in [20, 10, 30] {
+        queue.wake_at(FIRST, TimeMs(time));
+    }
+    assert!(queue.take_due(TimeMs(9), 8).is_empty());
+    assert_eq!(queue.take_due(TimeMs(10), 8), [FIRST]);
+    assert_eq!(queue.next_wake(), None);
+}
+
+#[test]
+fn a_busy_parent_does_not_starve_others() {
+    let mut queue = ReconcileQueue::default();
+    queue.wake_at(FIRST, TimeMs(1));
+    queue.wake_at(SECOND, TimeMs(2));
+    assert_eq!(queue.take_due(TimeMs(2), 1), [FIRST]);
+    assert_eq!(queue.next_wake(), Some(TimeMs(0)));
+    queue.wake_at(FIRST, TimeMs(1));
+    assert_eq!(queue.take_due(TimeMs(2), 1), [SECOND]);
+}

@@ -1,0 +1,210 @@
+//! The pure decisions that synchronise a worker's instances with the state. The simulation calls
+//! them too. At the start of a session, the leader:
+//!
+//! 1. compares the worker's summary with [`digest_items`] and builds [`HeldInstances`];
+//! 2. commits [`HeldInstances::reports`];
+//! 3. sends [`HeldInstances::unwanted`], or the desired list if the worker sent no summary;
+//! 4. sends [`HeldInstances::messages`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prism_protocol::ToWorker;
+use prism_protocol::resume::{Item, Phase, RunDigest};
+use prism_spec::InstanceOrder;
+use prism_state::{Command, InstanceRecord, State};
+use prism_types::{DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId};
+
+/// The order that carries out [`prism_state::Action::ApplyInstance`].
+pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
+    let Some(record) = state.instance(id) else {
+        return InstanceOrder {
+            id,
+            generation: 0,
+            desired: DesiredState::Deleted,
+            spec: None,
+        };
+    };
+    let desired = match record.desired {
+        // The instance finished after the action was decided, and no longer has a reservation.
+        DesiredState::Running if record.state.is_final() => DesiredState::Stopped,
+        desired => desired,
+    };
+    InstanceOrder {
+        id,
+        generation: record.generation,
+        desired,
+        spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
+    }
+}
+
+/// The orders for one round's actions on one node. `ids` has an entry for each action.
+pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> {
+    let (mut seen, mut orders) = (BTreeSet::new(), Vec::new());
+    for id in ids {
+        if seen.insert(*id) {
+            orders.push(instance_order(state, *id));
+        } else if let Some(record) = state.instance(*id)
+            && record.is_sandbox()
+            && record.state == InstanceState::Stopping
+            && record.started.is_none()
+        {
+            // Started and stopped in one round. A legacy worker confirms a stop only after a start.
+            let start = InstanceOrder {
+                id: *id,
+                generation: record.generation.saturating_sub(1),
+                desired: DesiredState::Running,
+                spec: Some(Arc::clone(&record.spec)),
+            };
+            orders.insert(0, start);
+        }
+    }
+    orders
+}
+
+/// The leader's digest items for the instances on a node.
+pub fn digest_items(state: &State, node: NodeId) -> Vec<Item> {
+    active_on(state, node).map(digest_item).collect()
+}
+
+fn digest_item(record: &InstanceRecord) -> Item {
+    let backoff = record.next_restart.is_some();
+    let phase = match record.started {
+        _ if backoff => Phase::Waiting,
+        Some(_) => Phase::Running,
+        None => return Item::instance(record.id, None),
+    };
+    let run = RunDigest {
+        restarts: record.restarts,
+        backoff,
+        health: record.health,
+    };
+    Item::Instance(record.id, phase, run)
+}
+
+fn active_on(state: &State, node: NodeId) -> impl Iterator<Item = &InstanceRecord> {
+    let ids = state.node(node).into_iter().flat_map(|n| n.instances());
+    ids.filter_map(|id| state.instance(*id))
+}
+
+#[derive(Clone, Debug)]
+enum HeldStatus {
+    /// The first run is starting.
+    Starting,
+    /// The status matches the leader's digest, so the worker did not send it.
+    Matching,
+    Listed(Box<InstanceStatus>),
+}
+
+/// The instances on a worker at the start of its session.
+#[derive(Clone, Debug, Default)]
+pub struct HeldInstances(BTreeMap<InstanceId, HeldStatus>);
+
+impl HeldInstances {
+    /// From a greeting that lists the instances.
+    pub fn listed(instances: &[(InstanceId, InstanceStatus)]) -> Self {
+        let held = instances
+            .iter()
+            .map(|(id, status)| (*id, HeldStatus::Listed(Box::new(status.clone()))));
+        Self(held.collect())
+    }
+
+    /// From a comparison. `items` is the worker's complete state. `differing` holds the instances
+    /// in its [`prism_protocol::resume::Difference`], and is empty if none was needed.
+    pub fn summed(
+        items: &BTreeSet<Item>,
+        differing: &[(InstanceId, Option<InstanceStatus>)],
+    ) -> Self {
+        let mut held = BTreeMap::new();
+        for item in items {
+            if let Item::Instance(id, phase, run) = *item {
+                let status = match phase {
+                    Phase::Waiting if !run.backoff => HeldStatus::Starting,
+                    _ => HeldStatus::Matching,
+                };
+                held.insert(id, status);
+            }
+        }
+        for (id, status) in differing {
+            if let Some(status) = status {
+                held.insert(*id, HeldStatus::Listed(Box::new(status.clone())));
+            }
+        }
+        Self(held)
+    }
+
+    /// Reports for the statuses that the leader missed and the instances that the worker lost.
+    pub fn reports(&self, state: &State, node: NodeId) -> Vec<Command> {
+        let reports = active_on(state, node).filter_map(|record| {
+            let (id, status) = (record.id, self.missed_status(record)?);
+            Some(Command::InstanceReport { node, id, status })
+        });
+        reports.collect()
+    }
+
+    fn missed_status(&self, record: &InstanceRecord) -> Option<InstanceStatus> {
+        match self.0.get(&record.id) {
+            Some(HeldStatus::Matching) => None,
+            Some(HeldStatus::Listed(status)) => {
+                let status: &InstanceStatus = status;
+                let differs = Item::instance(record.id, Some(status)) != digest_item(record);
+                differs.then(|| status.clone())
+            }
+            // A replacement may need the instance's ports or volumes, so wait for the worker.
+            Some(HeldStatus::Starting) if !record.is_sandbox() => None,
+            // An instance that never started gets its order again instead.
+            Some(HeldStatus::Starting) | None => {
+                let is_gone = record.started.is_some() || record.state == InstanceState::Stopping;
+                is_gone.then(|| InstanceStatus::new(record.generation, InstancePhase::Gone))
+            }
+        }
+    }
+
+    /// The held instances that are not active on this node according to the state.
+    pub fn unwanted(&self, state: &State, node: NodeId) -> Vec<InstanceId> {
+        let is_wanted =
+            |id: &InstanceId| state.node(node).is_some_and(|n| n.instances().contains(id));
+        self.0.keys().copied().filter(|id| !is_wanted(id)).collect()
+    }
+
+    /// The start orders, the kept list and the stop orders that complete the handshake.
+    pub fn messages(&self, state: &State, node: NodeId) -> Vec<ToWorker> {
+        let (mut starts, mut stops) = (Vec::new(), Vec::new());
+        let mut kept: Vec<InstanceId> = state.instances_kept(node).collect();
+        for record in active_on(state, node).filter(|record| !record.is_deleted()) {
+            if record.state != InstanceState::Running {
+                kept.push(record.id);
+            }
+            if record.desired != DesiredState::Running {
+                stops.push(instance_order(state, record.id));
+            } else if self.needs_start_order(record) {
+                starts.push(instance_order(state, record.id));
+            }
+        }
+        // Listed as kept so that the worker does not treat them as unknown to the cluster.
+        for id in state.instances_deleted(node) {
+            kept.push(id);
+            stops.push(instance_order(state, id));
+        }
+        let apply =
+            |orders: Vec<InstanceOrder>| (!orders.is_empty()).then_some(ToWorker::Apply(orders));
+        let messages = [
+            apply(starts),
+            Some(ToWorker::InstancesKept(kept)),
+            apply(stops),
+        ];
+        messages.into_iter().flatten().collect()
+    }
+
+    fn needs_start_order(&self, record: &InstanceRecord) -> bool {
+        match self.0.get(&record.id) {
+            None | Some(HeldStatus::Starting) => true,
+            Some(HeldStatus::Matching) => false,
+            // The record is still active after the reports, so an exit belongs to an earlier start.
+            Some(HeldStatus::Listed(status)) => {
+                status.phase.is_final()
+                    || (status.generation != 0 && status.generation != record.generation)
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Tests the leader's use of controllers, and the instance part of the session handshake.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_control::Control;
+use prism_control::instance_resume::{
+    HeldInstances, digest_items, instance_order, instance_orders,
+};
+use prism_protocol::ToWorker;
+use prism_protocol::resume::Item;
+use prism_state::{Command, NodeFacts, Plan, Registration, State, decide, encode_batch};
+use prism_store::{Batch, Store};
+use prism_store_kit::FakeStore;
+use prism_types::*;
+use tokio_util::sync::CancellationToken;
+
+const NODE: NodeId = NodeId(Id(1));
+const WORKLOAD: WorkloadId = WorkloadId(Id(1 << 100));
+const NOW: TimeMs = TimeMs(1_000);
+const RUNNING: InstancePhase = InstancePhase::Running { since: NOW };
+
+fn apply_workload(replicas: u32) -> Command {
+    let text = format!("workload: web\nkind: process\ncommand: [x]\nreplicas: {replicas}\n");
+    let spec = prism_spec::parse_workload_file("web.yaml", text.as_bytes()).unwrap();
+    Command::ApplyWorkload {
+        id: WORKLOAD,
+        spec: Arc::new(spec),
+    }
+}
+
+fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) {
+    for command in commands {
+        let decided = decide(state, &command, NOW).unwrap();
+        state.apply(&decided.changes);
+    }
+}
+
+/// A state with one workload instance that is starting on `NODE`.
+fn placed() -> (State, InstanceId) {
+    let register = Command::RegisterNode(Registration {
+        id: NODE,
+        name: "n".parse().unwrap(),
+        labels: Labels::new(),
+        offers: NodeOffers {
+            kinds: ["process".to_owned(), "container".to_owned()].into(),
+            ..NodeOffers::default()
+        },
+        capacity: Resources {
+            cpu: MilliCpu(64_000),
+            memory: Bytes(1 << 40),
+            disk: Bytes(1 << 40),
+            ..Resources::default()
+        },
+        allow_plain: false,
+        facts: NodeFacts {
+            isolation: true,
+            ..NodeFacts::default()
+        },
+    });
+    let create = Command::CreateInstance {
+        workload: WORKLOAD,
+        slot: 0,
+    };
+    let mut state = State::default();
+    run(
+        &mut state,
+        [Command::UpgradeFormat, register, apply_workload(1), create],
+    );
+    let id = state.instances_of(WORKLOAD).next().unwrap().id;
+    let plan = Plan {
+        instances: vec![(id, NODE)],
+        ..Plan::default()
+    };
+    run(&mut state, [Command::Assign(plan)]);
+    (state, id)
+}
+
+/// Applies a greeting, and returns the desired states of the orders in response.
+fn greet(state: &mut State, instances: &[(InstanceId, InstanceStatus)]) -> Vec<DesiredState> {
+    let held = HeldInstances::listed(instances);
+    let reports = held.reports(state, NODE);
+    run(state, reports);
+    let orders = held
+        .messages(state, NODE)
+        .into_iter()
+        .flat_map(|message| match message {
+            ToWorker::Apply(orders) => orders,
+            _ => Vec::new(),
+        });
+    orders.map(|order| order.desired).collect()
+}
+
+#[test]
+fn a_missed_start_order_is_repeated() {
+    assert_eq!(greet(&mut placed().0, &[]), [DesiredState::Running]);
+}
+
+#[test]
+fn a_running_instance_missing_from_the_greeting_is_lost() {
+    let (mut state, id) = placed();
+    greet(&mut state, &[(id, InstanceStatus::new(1, RUNNING))]);
+    greet(&mut state, &[]);
+    assert_eq!(state.instance(id).unwrap().reason, Some(Reason::Lost));
+}
+
+#[test]
+fn the_digest_matches_the_worker_after_each_status() {
+    let (mut state, id) = placed();
+    let backoff = InstancePhase::Backoff {
+        last: RunReport::not_started(NOW, "x"),
+        retry_at: TimeMs(2_000),
+    };
+    for (phase, restarts, health) in [
+        (backoff.clone(), 1, Health::Starting),
+        (RUNNING, 1, Health::Starting),
+        (RUNNING, 1, Health::Healthy),
+        (RUNNING, 2, Health::Healthy),
+        (backoff, 3, Health::Unhealthy),
+    ] {
+        let status = InstanceStatus {
+            restarts,
+            health,
+            ..InstanceStatus::new(1, phase)
+        };
+        let item = Item::instance(id, Some(&status));
+        assert!(greet(&mut state, &[(id, status)]).is_empty());
+        assert_eq!(digest_items(&state, NODE), [item]);
+        let held = HeldInstances::summed(&BTreeSet::from([item]), &[]);
+        assert!(held.reports(&state, NODE).is_empty());
+    }
+}
+
+#[test]
+fn a_replaced_instance_is_destroyed_when_its_node_returns() {
+    let (mut state, id) = placed();
+    let offline = Command::SetNodeState {
+        id: NODE,
+        state: NodeState::Offline,
+    };
+    let delete = Command::DeleteInstance {
+        id,
+        reason: None,
+        message: String::new(),
+    };
+    run(&mut state, [offline, delete]);
+    let held = [(id, InstanceStatus::new(1, RUNNING))];
+    assert_eq!(greet(&mut state, &held), [DesiredState::Deleted]);
+    assert_eq!(HeldInstances::listed(&held).unwanted(&state, NODE), [id]);
+}
+
+/// A state with a sandbox that was stopped under generation 2 and is starting again.
+fn restarted_sandbox() -> (State, InstanceId) {
+    let (mut state, id) = (placed().0, InstanceId(Id(3)));
+    let spec = Arc::new(prism_spec::parse_sandbox_wire(b"{}").unwrap());
+    let plan = Plan {
+        instances: vec![(id, NODE)],
+        ..Plan::default()
+    };
+    let report = |generation, phase| Command::InstanceReport {
+        node: NODE,
+        id,
+        status: InstanceStatus::new(generation, phase),
+    };
+    run(
+        &mut state,
+        [
+            Command::CreateSandbox { id, spec },
+            Command::Assign(plan),
+            report(1, RUNNING),
+            Command::StopSandbox { id },
+            report(2, InstancePhase::Gone),
+            Command::StartSandbox { id },
+        ],
+    );
+    (state, id)
+}
+
+#[test]
+fn an_exit_of_an_older_generation_does_not_prevent_a_start() {
+    let (mut state, id) = restarted_sandbox();
+    let other = state.instances_of(WORKLOAD).next().unwrap().id;
+    let exited = InstancePhase::Exited(RunReport::not_started(NOW, "x"));
+    let held = [
+        (other, InstanceStatus::new(1, RUNNING)),
+        (id, InstanceStatus::new(2, exited)),
+    ];
+    assert_eq!(greet(&mut state, &held), [DesiredState::Running]);
+}
+
+#[test]
+fn a_sandbox_started_and_deleted_in_one_round_gets_both_orders() {
+    let (mut state, id) = restarted_sandbox();
+    run(&mut state, [Command::DeleteSandbox { id }]);
+    let orders = instance_orders(&state, &[id, id]);
+    let orders: Vec<_> = orders.iter().map(|o| (o.generation, o.desired)).collect();
+    assert_eq!(
+        orders,
+        [(3, DesiredState::Running), (4, DesiredState::Deleted)]
+    );
+}
+
+#[test]
+fn a_forgotten_instance_is_deleted_without_a_generation() {
+    let order = instance_order(&State::default(), InstanceId(Id(3)));
+    assert_eq!(
+        (order.generation, order.desired),
+        (0, DesiredState::Deleted)
+    );
+}
+
+async fn lead(store: Arc<FakeStore>) -> Control {
+    let (control, leader) = prism_control::open(store).await.unwrap();
+    tokio::spawn(leader.run(CancellationToken::new()));
+    control
+}
+
+async fn assert_instance_count(control: &Control, count: usize) {
+    let mut changed = control.changed();
+    while control.read(|s| s.instances_of(WORKLOAD).count()).await != count {
+        let next = tokio::time::timeout(Duration::from_secs(60), changed.changed());
+        next.await.expect("the controller stalled").unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_leader_creates_more_instances_than_fit_in_one_round() {
+    let control = lead(Arc::default()).await;
+    for command in [Command::UpgradeFormat, apply_workload(600)] {
+        control.propose(command, None).await.unwrap();
+    }
+    assert_instance_count(&control, 600).await;
+}
+
+#[tokio::test]
+async fn a_new_leader_visits_stored_workloads() {
+    let (store, mut state) = (Arc::new(FakeStore::default()), State::default());
+    let fence = store.lead().await.unwrap().fence;
+    for command in [Command::UpgradeFormat, apply_workload(2)] {
+        let changes = decide(&state, &command, NOW).unwrap().changes;
+        state.apply(&changes);
+        let mut batch = Batch::new();
+        for (key, value) in encode_batch(&changes, state.data_format()) {
+            batch.puts.push((key.into(), value.unwrap().into()));
+        }
+        store.commit(fence, batch).await.unwrap();
+    }
+    assert_instance_count(&lead(store).await, 2).await;
+}

@@ -74,11 +74,11 @@ pub struct Config {
     pub weights: Weights,
     /// Most tasks in one plan. Default 20,000.
     pub tasks_max: u32,
-    /// Most sandboxes in one plan. Default 2,000.
-    pub sandboxes_max: u32,
+    /// Most instances in one plan. Default 2,000.
+    pub instances_max: u32,
     /// Most jobs that one plan places tasks of. Default [`JOBS_MAX`].
     pub jobs_max: usize,
-    /// Nodes that are scored for one job or sandbox, of those with room. Default 128.
+    /// Nodes that are scored for one job or instance, of those with room. Default 128.
     pub sample: usize,
 }
 
@@ -87,7 +87,7 @@ impl Default for Config {
         Self {
             weights: Weights::default(),
             tasks_max: 20_000,
-            sandboxes_max: 2_000,
+            instances_max: 2_000,
             jobs_max: JOBS_MAX,
             sample: 128,
         }

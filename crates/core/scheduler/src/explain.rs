@@ -1,9 +1,8 @@
-//! Explains why a job or sandbox is waiting or where it runs, with a verdict for each node.
+//! Explains why a job or instance is waiting or where it runs, with a verdict for each node.
 
 use std::collections::BTreeMap;
 
-use prism_spec::IsolationSpec;
-use prism_state::{Job, Node, NodeMisfit, SandboxRecord, State};
+use prism_state::{InstanceRecord, Job, Node, NodeMisfit, State};
 use prism_types::{
     FailureCause, InstanceState, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
@@ -70,40 +69,33 @@ pub fn explain_job(
     Explanation { sentence, nodes }
 }
 
-/// Explains a sandbox.
-pub fn explain_sandbox(
+/// Explains an instance.
+pub fn explain_instance(
     state: &State,
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
-    sandbox: &SandboxRecord,
+    instance: &InstanceRecord,
 ) -> Explanation {
-    let spec = &sandbox.spec;
-    let need = Need {
-        resources: &spec.reserves(),
-        limit: &spec.resources,
-        image: &spec.image,
-        isolation: IsolationSpec::Sandbox,
-        single: false,
-        attached: &spec.attached,
-        is_staged: spec.needs_staging(),
-        job: None,
-        avoids_failing_nodes: None,
-    };
+    let spec = &instance.spec;
+    let need = Need::of_instance(spec);
     let asks = Asks {
         namespace: &spec.namespace,
         job: None,
     };
     let nodes = verdicts(state, views, config, &need, asks);
-    let place = sandbox.node.and_then(|id| state.node(id));
-    let sentence = match (sandbox.state, place) {
+    let place = instance.node.and_then(|id| state.node(id));
+    let sentence = match (instance.state, place) {
         (InstanceState::Pending, _) => quota_sentence(state, &spec.namespace, &spec.resources, 0)
             .unwrap_or_else(|| wait_sentence(&spec.resources, &nodes)),
-        (_, Some(node)) => format!("{} on {}", sandbox.state, node.record().name),
-        (_, None) => sandbox.state.to_string(),
+        (_, Some(node)) if instance.next_restart.is_some() => {
+            format!("RESTARTING on {}", node.record().name)
+        }
+        (_, Some(node)) => format!("{} on {}", instance.state, node.record().name),
+        (_, None) => instance.state.to_string(),
     };
-    let sentence = match sandbox.message.is_empty() {
+    let sentence = match instance.message.is_empty() {
         true => sentence,
-        false => format!("{sentence}: {}", sandbox.message),
+        false => format!("{sentence}: {}", instance.message),
     };
     Explanation { sentence, nodes }
 }
@@ -197,8 +189,11 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::K
         if let Some(quota) = quota_sentence(state, &spec.namespace, job.each(), 1) {
             return format!("{waiting}: {quota}");
         }
-        if kept.quota_for_sandbox {
-            return format!("{waiting}: the remaining namespace quota is reserved for a sandbox");
+        if kept.quota_for_instance {
+            let mut sandboxes = state.sandboxes_pending();
+            let is_sandbox = sandboxes.any(|s| s.spec.namespace == spec.namespace);
+            let holder = if is_sandbox { "sandbox" } else { "workload" };
+            return format!("{waiting}: the remaining namespace quota is reserved for a {holder}");
         }
         if let Some(first) = kept.quota.and_then(|id| state.job(id)) {
             let (namespace, name, needs) =

@@ -1,4 +1,4 @@
-//! Lists the jobs and sandboxes that occupy a full node. Only those in the caller's namespace are named.
+//! Lists the jobs and instances that occupy a full node. Only those in the caller's namespace are named.
 
 use prism_state::{Node, State};
 use prism_types::{JobId, Name, Resources};
@@ -68,16 +68,21 @@ pub(crate) fn holders(state: &State, node: &Node, asks: Asks<'_>, part: Part) ->
         let held = job.granted_on(node.record().no);
         Some((&spec.namespace, name, held))
     });
-    let sandboxes = node.sandboxes().iter().filter_map(|id| {
-        let spec = &state.sandbox(*id)?.spec;
+    let instances = node.instances().iter().filter_map(|id| {
+        let instance = state.instance(*id)?;
+        let spec = &instance.spec;
+        let noun = match instance.is_sandbox() {
+            true => "sandbox",
+            false => "workload",
+        };
         let name = spec
             .name
             .as_ref()
             .map_or_else(|| id.to_string(), Name::to_string);
-        Some((&spec.namespace, format!("sandbox {name}"), spec.reserves()))
+        Some((&spec.namespace, format!("{noun} {name}"), spec.reserves()))
     });
     let all = jobs
-        .chain(sandboxes)
+        .chain(instances)
         .filter(|(_, _, held)| part.of(held) > 0);
     let (mut own, others): (Vec<_>, Vec<_>) =
         all.partition(|(namespace, _, _)| *namespace == asks.namespace);

@@ -1,5 +1,5 @@
 //! The scheduler: filters nodes, scores them and assigns ranges of queued tasks. [`plan`] is a pure function of the
-//! state, node reports and weights, and `decide` validates its result again. [`explain_job`] and [`explain_sandbox`]
+//! state, node reports and weights, and `decide` validates its result again. [`explain_job`] and [`explain_instance`]
 //! describe the outcome to users.
 
 #![forbid(unsafe_code)]
@@ -9,11 +9,11 @@ mod config;
 mod explain;
 mod fair;
 mod holders;
+mod instances;
 mod pool;
 mod queue;
 mod quota;
 mod recalls;
-mod sandboxes;
 mod score;
 mod share;
 mod tasks;
@@ -26,13 +26,13 @@ use prism_types::{JobId, NodeId};
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
 pub use explain::{
-    Explanation, NodeVerdict, Verdict, exceeding, explain_job, explain_sandbox, lacking,
+    Explanation, NodeVerdict, Verdict, exceeding, explain_instance, explain_job, lacking,
 };
 pub use score::Score;
 
 /// Whether anything may want a place. Without it there is nothing to plan, however many nodes there are.
 pub fn has_work(state: &State) -> bool {
-    state.queue().next().is_some() || state.sandboxes_pending().next().is_some()
+    state.queue().next().is_some() || state.instances_pending().next().is_some()
 }
 
 /// Whether another plan may place more at once: this one, made of this state, is at a bound. A bound keeps a round short, and must
@@ -42,11 +42,11 @@ pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
     let few = |n: usize, most: u32| u32::try_from(n).is_ok_and(|n| n < most);
     plan.places()
         && (!few(tasks, config.tasks_max)
-            || !few(plan.sandboxes.len(), config.sandboxes_max)
+            || !few(plan.instances.len(), config.instances_max)
             || state.queue().nth(config.jobs_max).is_some())
 }
 
-/// Plans placements for what waits: sandboxes first (someone is waiting for them), then tasks by priority and age, fairly
+/// Plans placements for what waits: instances first (someone is waiting for them), then tasks by priority and age, fairly
 /// between the namespaces and jobs of one priority. Nodes without a view are not used.
 ///
 /// Costs the number of nodes once, and then what it places; a task's cost does not grow with nodes or with the job.
@@ -60,8 +60,8 @@ struct Kept {
     nodes: BTreeMap<NodeId, JobId>,
     /// Of the quota of the job that asks.
     quota: Option<JobId>,
-    /// Or for a sandbox.
-    quota_for_sandbox: bool,
+    /// Or for an instance.
+    quota_for_instance: bool,
 }
 
 fn kept(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config, job: &Job) -> Kept {
@@ -69,7 +69,7 @@ fn kept(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config, job:
     round(state, views, config, |_, pool, quotas| Kept {
         nodes: pool.slots.iter().filter_map(claim).collect(),
         quota: quotas.kept_for(job),
-        quota_for_sandbox: quotas.is_kept_for_sandbox(&job.spec().namespace),
+        quota_for_instance: quotas.is_kept_for_instance(&job.spec().namespace),
     })
 }
 
@@ -82,11 +82,11 @@ fn round<T>(
 ) -> T {
     let mut pool = pool::Pool::new(state, views, config);
     let quotas = quota::Quotas::new(state);
-    let sandboxes = sandboxes::plan(state, &mut pool, &quotas, config);
+    let instances = instances::plan(state, &mut pool, &quotas, config);
     let (placements, recalls) = tasks::plan(state, &mut pool, &quotas, config);
     let plan = Plan {
         placements,
-        sandboxes,
+        instances,
         recalls,
     };
     read(plan, &pool, &quotas)

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use prism_spec::{ImageRef, IsolationSpec};
-use prism_state::{Job, Node, NodeMisfit, Phase, State, infeasible_reason, lacks};
+use prism_spec::InstanceSpec;
+use prism_state::{Job, Node, NodeMisfit, Phase, State, infeasible_reason, instance_misfit};
 use prism_types::{FailureCause, JobId, NodeId, NodeNo, Resources, TimeMs};
 
 use crate::{Config, NodeView, Score, Weights};
@@ -48,14 +48,13 @@ pub(crate) struct Need<'a> {
     pub resources: &'a Resources,
     /// The most that it may use, which the node must have in all.
     pub limit: &'a Resources,
-    pub image: &'a ImageRef,
-    pub isolation: IsolationSpec,
     /// Whether it may run once only.
     pub single: bool,
-    pub attached: &'a prism_spec::Attachments,
     pub is_staged: bool,
     /// The job, if it is one's.
     pub job: Option<&'a Job>,
+    /// The spec, if an instance is being scheduled.
+    pub instance: Option<&'a InstanceSpec>,
     /// The time now, if nodes that fail its tasks are left out: only while it has another open node.
     pub avoids_failing_nodes: Option<TimeMs>,
 }
@@ -81,10 +80,21 @@ impl<'a> Need<'a> {
             job: Some(job),
             resources: job.each(),
             limit: job.each(),
-            image: &spec.image,
-            isolation: spec.isolation,
+            instance: None,
             single: spec.single_instance,
-            attached: &spec.attached,
+            is_staged: spec.needs_staging(),
+            avoids_failing_nodes: None,
+        }
+    }
+
+    /// What an instance needs.
+    pub(crate) fn of_instance(spec: &'a InstanceSpec) -> Self {
+        Self {
+            job: None,
+            instance: Some(spec),
+            resources: &spec.requests,
+            limit: &spec.resources,
+            single: false,
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
@@ -118,8 +128,7 @@ impl<'a> Need<'a> {
         }
         match self.job {
             Some(job) => infeasible_reason(record, job.spec()),
-            None => lacks(record, self.image, self.isolation)
-                .or_else(|| prism_state::lacks_attached(record, self.attached)),
+            None => instance_misfit(record, self.instance?),
         }
     }
 }

@@ -42,8 +42,8 @@ struct Left {
     waits: Option<(Rank, JobId)>,
     /// Of the jobs that run and would run more but for the quota: the highest priority, and the fewest lanes of that.
     short: Option<(i32, Reverse<u32>)>,
-    /// A sandbox waits so; as on a node, it goes before all tasks.
-    sandbox_waits: bool,
+    /// An instance waits so; as on a node, it goes before all tasks.
+    instance_waits: bool,
 }
 
 /// Shared by everything that a round plans.
@@ -62,7 +62,7 @@ impl<'a> Quotas<'a> {
                 without_tasks: None,
                 waits: None,
                 short: None,
-                sandbox_waits: false,
+                instance_waits: false,
             };
             (&record.name, left)
         });
@@ -76,28 +76,28 @@ impl<'a> Quotas<'a> {
             .map_or(most, |left| left.room.lanes(each, most))
     }
 
-    /// Whether a sandbox of a namespace may have so much.
+    /// Whether an instance of a namespace may have so much.
     pub fn holds(&self, namespace: &Name, need: &Resources) -> bool {
         let left = self.0.borrow();
         left.get(namespace)
             .is_none_or(|left| need.fits(&left.room.resources))
     }
 
-    /// Keeps what comes free for a sandbox that has no room in the quota, if it has once tasks have ended.
-    pub fn keep_for_sandbox(&self, state: &State, namespace: &Name, need: &Resources) {
+    /// Keeps what comes free for an instance that has no room in the quota, if it has once tasks have ended.
+    pub fn keep_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
         if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
             let reckon = || room_without_tasks(state, namespace).unwrap_or(left.room);
-            left.sandbox_waits |=
+            left.instance_waits |=
                 need.fits(&left.without_tasks.get_or_insert_with(reckon).resources);
         }
     }
 
-    /// Whether what comes free of a namespace's quota is kept for a sandbox.
-    pub fn is_kept_for_sandbox(&self, namespace: &Name) -> bool {
+    /// Whether what comes free of a namespace's quota is kept for an instance.
+    pub fn is_kept_for_instance(&self, namespace: &Name) -> bool {
         self.0
             .borrow()
             .get(namespace)
-            .is_some_and(|left| left.sandbox_waits)
+            .is_some_and(|left| left.instance_waits)
     }
 
     /// Takes `lanes` lanes of `each`.
@@ -107,8 +107,8 @@ impl<'a> Quotas<'a> {
         }
     }
 
-    /// Takes a sandbox's resources.
-    pub fn take_sandbox(&self, namespace: &Name, need: &Resources) {
+    /// Takes an instance's resources.
+    pub fn take_instance(&self, namespace: &Name, need: &Resources) {
         if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
             left.room.resources = left.room.resources.minus(need, 1);
         }
@@ -157,14 +157,14 @@ impl<'a> Quotas<'a> {
     }
 
     /// Whether a job is to get nothing after what it has, so that its lanes come free as its tasks end: its namespace uses
-    /// more than it may, or a sandbox or a job that is as urgent or more waits for the quota, or a job is short of it that is more urgent,
+    /// more than it may, or an instance or a job that is as urgent or more waits for the quota, or a job is short of it that is more urgent,
     /// or as urgent with two lanes fewer.
     pub fn gives_way(&self, job: &Job) -> bool {
         let left = self.0.borrow();
         let spec = job.spec();
         left.get(&spec.namespace).is_some_and(|l| {
             l.exceeded
-                || l.sandbox_waits
+                || l.instance_waits
                 || l.short > Some((spec.priority, Reverse(job.lanes_total().saturating_sub(1))))
                 || l.waits
                     .is_some_and(|(rank, _)| rank.priority >= spec.priority)
@@ -179,7 +179,7 @@ impl<'a> Quotas<'a> {
     }
 }
 
-/// What a namespace's quota leaves beside its sandboxes.
+/// What a namespace's quota leaves beside its instances.
 fn room_without_tasks(state: &State, namespace: &Name) -> Option<Room> {
     let mut used = state.usage(namespace);
     used.instances = 0;

@@ -58,7 +58,7 @@ impl<'a> Share<'a> {
     pub fn wants(&self) -> u32 {
         let spec = self.job.spec();
         if self.quotas.kept_for(self.job).is_some()
-            || self.quotas.is_kept_for_sandbox(&spec.namespace)
+            || self.quotas.is_kept_for_instance(&spec.namespace)
         {
             return 0;
         }

@@ -6,5 +6,6 @@
 mod common;
 mod rounds;
 
+mod instances;
 mod plan;
 mod promises;

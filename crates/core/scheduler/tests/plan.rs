@@ -201,7 +201,7 @@ fn sandboxes_find_room_and_say_why_not() {
     let (accepted, _) = round(&mut w, &views(2, 0));
     assert_eq!(accepted, 8);
     let waiting = w.state.sandboxes_pending().next().unwrap();
-    let why = explain_sandbox(&w.state, &views(2, 0), &Config::default(), waiting);
+    let why = explain_instance(&w.state, &views(2, 0), &Config::default(), waiting);
     let both = "needs 1 cpu, 512Mi memory: n0 has 0 memory free: sandbox ";
     assert!(why.sentence.starts_with(both), "{}", why.sentence);
     assert!(why.sentence.contains("; n1 has 0 memory free: sandbox "));
@@ -427,10 +427,10 @@ fn sandboxes_wait_for_their_quota_and_hold_nobody_up() {
     }
     w.ok(create(30, "default"));
     let (_, plan) = round(&mut w, &views(1, 0));
-    let placed: Vec<InstanceId> = plan.sandboxes.iter().map(|(id, _)| *id).collect();
+    let placed: Vec<InstanceId> = plan.instances.iter().map(|(id, _)| *id).collect();
     assert_eq!(placed, [sandbox_id(1), sandbox_id(30)]);
     let waits = w.state.sandbox(sandbox_id(2)).unwrap();
-    let said = explain_sandbox(&w.state, &views(1, 0), &Config::default(), waits).sentence;
+    let said = explain_instance(&w.state, &views(1, 0), &Config::default(), waits).sentence;
     assert!(
         said.contains("quota of namespace team: cpu 1 of 1 in use"),
         "{said}"

@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{InstanceId, JobId, Name, NodeId, NodeNo, TaskState, TimeMs, TokenId};
+use prism_types::{JobId, Name, NodeId, NodeNo, TaskState, TimeMs, TokenId};
 
 use crate::codec::encode_event;
 use crate::history::checksum;
@@ -14,7 +14,7 @@ use crate::node_failures;
 use crate::state::{Index, Shape};
 use crate::{
     BLOCK, Block, Cell, Change, Job, JobRecord, KeyRecord, MemberRecord, Node, NodeRecord, Phase,
-    Ranges, SandboxRecord, State, SweepRecord, TokenRecord, Usage,
+    Ranges, State, SweepRecord, TokenRecord, Usage,
 };
 
 // The `put_*` and `take_*` methods stay out of line. Inlined with their B-tree code, they make
@@ -66,8 +66,16 @@ impl State {
                     sweep.put_beam(*beam, record.clone());
                 }
             }
-            Change::Sandbox(record) => self.put_sandbox(record),
-            Change::SandboxRemoved(id) => self.take_sandbox(*id),
+            Change::Instance(record) => self.put_instance(record),
+            Change::InstanceRemoved(id) => self.take_instance(*id),
+            Change::Workload(record) => self.put_workload(record),
+            Change::WorkloadRemoved(id) => self.take_workload(*id),
+            Change::Revision(id, revision, spec) => {
+                self.revisions.insert((*id, *revision), Arc::clone(spec));
+            }
+            Change::RevisionRemoved(id, revision) => {
+                self.revisions.remove(&(*id, *revision));
+            }
             Change::Token(record) => self.put_token(record),
             Change::TokenRemoved(id) => self.take_token(*id),
             Change::Namespace(record) => {
@@ -389,88 +397,6 @@ impl State {
     }
 
     #[inline(never)]
-    fn put_sandbox(&mut self, record: &SandboxRecord) {
-        self.take_sandbox(record.id);
-        let id = record.id;
-        let namespace = &record.spec.namespace;
-        self.index
-            .sandbox_timer
-            .extend(record.due().map(|at| (at, id)));
-        let kept = record.node.filter(|_| record.is_kept());
-        self.index
-            .sandboxes_kept
-            .extend(kept.map(|node| (node, id)));
-        let deleted = record.node.filter(|_| record.is_deleted());
-        self.index
-            .sandboxes_deleted
-            .extend(deleted.map(|node| (node, id)));
-        if let Some(name) = record.spec.name.as_ref().filter(|_| record.holds_name()) {
-            let named = self.index.sandbox_by_name.entry(name.clone());
-            named.or_default().insert(namespace.clone(), id);
-        }
-        self.index
-            .used(namespace, |u| u.resources.disk.0 += record.kept_disk().0);
-        if record.counts() {
-            self.index.used(namespace, |u| u.sandboxes += 1);
-        }
-        if !record.state.is_final() {
-            match record.node.and_then(|n| self.nodes.get_mut(&n)) {
-                Some(node) => {
-                    node.sandboxes.insert(id);
-                    node.reserved = node.reserved.plus(&record.spec.reserves(), 1);
-                    self.index.used(namespace, |u| {
-                        u.resources = u.resources.plus(&record.spec.resources, 1);
-                    });
-                }
-                None => {
-                    self.index.sandboxes_pending.insert(id);
-                }
-            }
-        }
-        self.sandboxes.insert(id, record.clone());
-    }
-
-    #[inline(never)]
-    fn take_sandbox(&mut self, id: InstanceId) {
-        let Some(old) = self.sandboxes.remove(&id) else {
-            return;
-        };
-        if let Some(at) = old.due() {
-            self.index.sandbox_timer.remove(&(at, id));
-        }
-        if let Some(node) = old.node {
-            self.index.sandboxes_kept.remove(&(node, id));
-            self.index.sandboxes_deleted.remove(&(node, id));
-        }
-        let namespace = &old.spec.namespace;
-        self.index
-            .used(namespace, |u| u.resources.disk.0 -= old.kept_disk().0);
-        if !old.counts() {
-            return;
-        }
-        if let Some(name) = &old.spec.name
-            && let Some(named) = self.index.sandbox_by_name.get_mut(name)
-        {
-            if named.get(namespace) == Some(&id) {
-                named.remove(namespace);
-            }
-            if named.is_empty() {
-                self.index.sandbox_by_name.remove(name);
-            }
-        }
-        self.index.used(namespace, |u| u.sandboxes -= 1);
-        self.index.sandboxes_pending.remove(&id);
-        if let Some(node) = old.node.and_then(|n| self.nodes.get_mut(&n))
-            && node.sandboxes.remove(&id)
-        {
-            node.reserved = node.reserved.minus(&old.spec.reserves(), 1);
-            self.index.used(namespace, |u| {
-                u.resources = u.resources.minus(&old.spec.resources, 1);
-            });
-        }
-    }
-
-    #[inline(never)]
     fn take_key(&mut self, key: &Arc<str>) {
         if let Some(old) = self.keys.remove(key) {
             let entry = (old.expires, Arc::clone(key));
@@ -564,7 +490,7 @@ fn move_place(
 
 impl Index {
     /// Changes what is in use in a namespace; nothing in use is no entry.
-    fn used(&mut self, namespace: &Name, change: impl FnOnce(&mut Usage)) {
+    pub(crate) fn used(&mut self, namespace: &Name, change: impl FnOnce(&mut Usage)) {
         let usage = match self.usage.get_mut(namespace) {
             Some(usage) => usage,
             None => self.usage.entry(namespace.clone()).or_default(),

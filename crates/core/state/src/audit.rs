@@ -179,17 +179,21 @@ pub(crate) fn sole_namespace(scope: &prism_types::Scope) -> Option<Name> {
     all.first().cloned()
 }
 
+fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
+    let namespace = match &subject {
+        Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
+        Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
+        Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
+        Subject::Namespace(name) => Some(name.clone()),
+        _ => None,
+    };
+    (subject, namespace)
+}
+
 /// What a command is about and in which namespace, for its audit event.
 pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>) {
-    let job = |id| {
-        let job = state.job(id);
-        (Subject::Job(id), job.map(|j| j.spec().namespace.clone()))
-    };
-    let sandbox = |id| {
-        let record = state.sandbox(id);
-        let namespace = record.map(|s| s.spec.namespace.clone());
-        (Subject::Sandbox(id), namespace)
-    };
+    let job = |id| with_namespace(state, Subject::Job(id));
+    let sandbox = |id| with_namespace(state, Subject::Sandbox(id));
     let namespace = |name: &Name| (Subject::Namespace(name.clone()), Some(name.clone()));
     match command {
         Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
@@ -211,6 +215,13 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::StopSandbox { id }
         | Command::StartSandbox { id }
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
+        Command::ApplyWorkload { id, spec } => {
+            let namespace = &spec.instance.namespace;
+            let existing = state.workload_named(namespace, &spec.name);
+            let id = existing.map_or(*id, |workload| workload.id);
+            (Subject::Workload(id), Some(namespace.clone()))
+        }
+        Command::DeleteWorkload { id } => with_namespace(state, Subject::Workload(*id)),
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }
@@ -240,12 +251,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::NoteServer { id, .. } | Command::RetireServer { id, .. } => {
             (Subject::Node(*id), None)
         }
-        Command::Note { subject, .. } => match subject {
-            Subject::Sandbox(id) => sandbox(*id),
-            Subject::Job(id) => job(*id),
-            Subject::Namespace(name) => (subject.clone(), Some(name.clone())),
-            other => (other.clone(), None),
-        },
+        Command::Note { subject, .. } => with_namespace(state, subject.clone()),
         // Not asked for through the API.
         _ => (Subject::Cluster, None),
     }

@@ -3,14 +3,16 @@
 
 use std::sync::Arc;
 
-use prism_spec::JobSpec;
-use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, TaskRef, TokenId};
+use prism_spec::{InstanceSpec, JobSpec};
+use prism_types::{
+    Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, TaskRef, TokenId, WorkloadId,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BeamRecord, Block, DeniedRecord, DenyTarget, EventRecord, GossipRecord, JobRecord,
-    JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord, NamespaceRecord, NodeRecord,
-    ResultRecord, RotationRecord, SandboxRecord, ServerRecord, SweepRecord, TokenRecord,
+    BeamRecord, Block, DeniedRecord, DenyTarget, EventRecord, GossipRecord, InstanceRecord,
+    JobRecord, JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord, NamespaceRecord, NodeRecord,
+    ResultRecord, RotationRecord, ServerRecord, SweepRecord, TokenRecord,
 };
 
 /// Outcome of [`crate::decide`].
@@ -86,9 +88,17 @@ pub enum Change {
     /// `sweeps/ID/BEAM`.
     Beam(JobId, u32, BeamRecord),
     /// `sandboxes/ID`.
-    Sandbox(SandboxRecord),
+    Instance(InstanceRecord),
     /// `sandboxes/ID` removed.
-    SandboxRemoved(InstanceId),
+    InstanceRemoved(InstanceId),
+    /// `workloads/ID`.
+    Workload(crate::WorkloadRecord),
+    /// `workloads/ID` removed.
+    WorkloadRemoved(WorkloadId),
+    /// `revisions/WORKLOAD/NUMBER`.
+    Revision(WorkloadId, u64, Arc<InstanceSpec>),
+    /// `revisions/WORKLOAD/NUMBER` removed.
+    RevisionRemoved(WorkloadId, u64),
     /// `tokens/ID`.
     Token(TokenRecord),
     /// `tokens/ID` removed.
@@ -203,32 +213,18 @@ pub enum Action {
         /// The job.
         job: JobId,
     },
-    /// Removes the output of a job or sandbox that is forgotten.
+    /// Removes the output of a job or instance that is forgotten.
     RemoveLogs {
         /// The node.
         node: NodeId,
         /// Whose.
         id: Id,
     },
-    /// Starts a sandbox.
-    StartSandbox {
+    /// Sends an instance's desired state, or `Deleted` with generation 0 if its record is gone.
+    ApplyInstance {
         /// The node.
         node: NodeId,
-        /// The sandbox.
-        id: InstanceId,
-    },
-    /// Stops a sandbox and keeps its files; the node answers with `SandboxReport`.
-    HaltSandbox {
-        /// The node.
-        node: NodeId,
-        /// The sandbox.
-        id: InstanceId,
-    },
-    /// Stops a sandbox and removes its files; the node answers with `SandboxReport`.
-    StopSandbox {
-        /// The node.
-        node: NodeId,
-        /// The sandbox.
+        /// The instance.
         id: InstanceId,
     },
 }
@@ -255,7 +251,7 @@ pub enum Reply {
     },
     /// The plan was carried out.
     Assigned {
-        /// Tasks and sandboxes that were placed.
+        /// Tasks and instances that were placed.
         accepted: u32,
         /// Those that did not hold any more.
         dropped: u32,
@@ -276,5 +272,14 @@ pub enum Reply {
     TokenCreated {
         /// Its public half.
         id: TokenId,
+    },
+    /// The workload has the requested spec.
+    WorkloadApplied {
+        /// The workload.
+        id: WorkloadId,
+        /// Its current revision.
+        revision: u64,
+        /// Whether the request created or changed the workload.
+        changed: bool,
     },
 }

@@ -4,25 +4,27 @@
 
 pub(crate) mod binary;
 mod format;
-
+pub(crate) mod instance;
+mod legacy_sandbox;
 pub(crate) mod notes;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use prism_spec::{Attachments, JobSpec};
-use prism_types::{Keyed, MilliGpu, is_default};
+use prism_spec::JobSpec;
+use prism_types::MilliGpu;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::legacy_records::LegacyRecord;
 use crate::{
     Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
-    ResultRecord, Retention, SandboxRecord, StoredJob, TokenRecord, key,
+    ResultRecord, Retention, StoredJob, TokenRecord, key,
 };
 
 pub use format::DataFormat;
-pub(crate) use format::decode;
+use format::encode_named;
+pub(crate) use format::{decode, decode_named};
 
 /// A key and its new value; `None` deletes it.
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
@@ -109,23 +111,6 @@ pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, Corrup
     node.offers.take_labels(&mut node.labels);
     node.capacity.gpu = node.offers.gpus;
     Ok(node)
-}
-
-/// In its second form the attachments of its spec follow it.
-fn pack_sandbox(r: &SandboxRecord) -> Vec<u8> {
-    match is_default(&r.spec.attached) {
-        true => pack(r),
-        false => pack_as(SECOND, &(r, Keyed(r.spec.attached.0.clone()))),
-    }
-}
-
-pub(crate) fn unpack_sandbox(key: &[u8], value: &[u8]) -> Result<SandboxRecord, Corrupt> {
-    let Some((&SECOND, body)) = value.split_first() else {
-        return unpack(key, value);
-    };
-    let (mut record, attached): (SandboxRecord, Keyed<Attachments>) = read(key, body)?;
-    std::sync::Arc::make_mut(&mut record.spec).attached.0 = attached.0;
-    Ok(record)
 }
 
 fn pack_namespace(r: &NamespaceRecord) -> Vec<u8> {
@@ -340,8 +325,14 @@ impl Change {
                 key::beam(*id, *beam),
                 format.encode(r, |r| pack_earliest(r, 2, r.resumed || r.chosen.is_some())),
             ),
-            Self::Sandbox(r) => put(key::sandbox(r.id), format.encode(r, pack_sandbox)),
-            Self::SandboxRemoved(id) => delete(key::sandbox(*id)),
+            Self::Instance(r) => put(key::instance(r.id), instance::encode(r, format)),
+            Self::InstanceRemoved(id) => delete(key::instance(*id)),
+            Self::Workload(r) => put(key::workload(r.id), encode_named(r)),
+            Self::WorkloadRemoved(id) => delete(key::workload(*id)),
+            Self::Revision(id, revision, spec) => {
+                put(key::revision(*id, *revision), encode_named(spec))
+            }
+            Self::RevisionRemoved(id, revision) => delete(key::revision(*id, *revision)),
             Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
             Self::Namespace(r) => put(key::namespace(&r.name), format.encode(r, pack_namespace)),
@@ -393,6 +384,7 @@ impl Change {
             Self::Rotation(_) => Some(key::ROTATION.to_owned()),
             Self::Node(r) => Some(key::node(r.id)),
             Self::Job(r) => Some(key::job(r.id)),
+            Self::Workload(r) => Some(key::workload(r.id)),
             Self::Block { job, number, .. } => Some(key::block(*job, *number)),
             Self::Lanes { job, node, .. } => Some(key::lanes(*job, *node)),
             Self::Sweep(id, _) => Some(key::sweep(*id)),

@@ -4,10 +4,10 @@
 use core::net::IpAddr;
 use std::sync::Arc;
 
-use prism_spec::{JobSpec, SandboxSpec};
+use prism_spec::{JobSpec, SandboxSpec, WorkloadSpec};
 use prism_types::{
-    Id, InstanceId, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState, Outcome, Resources,
-    RunReport, Scope, TaskRef, TimeMs, TokenId,
+    Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState,
+    Outcome, Reason, Resources, RunReport, Scope, TaskRef, TimeMs, TokenId, WorkloadId,
 };
 
 use crate::{
@@ -250,15 +250,6 @@ pub enum Command {
         /// What is asked for.
         spec: Arc<SandboxSpec>,
     },
-    /// What became of a sandbox on its node.
-    SandboxReport {
-        /// The node.
-        node: NodeId,
-        /// The sandbox.
-        id: InstanceId,
-        /// What is so.
-        status: SandboxStatus,
-    },
     /// Accepts a sandbox and places it on the node that has its snapshot.
     CreateSandboxOn {
         /// The sandbox.
@@ -289,6 +280,48 @@ pub enum Command {
         id: InstanceId,
         /// When it ends; `None`: never.
         until: Option<TimeMs>,
+    },
+    /// Records a worker's status of an instance, unless its generation is outdated.
+    InstanceReport {
+        /// The reporting node.
+        node: NodeId,
+        /// The instance.
+        id: InstanceId,
+        /// The status.
+        status: InstanceStatus,
+    },
+    /// Creates a workload, or updates the one with the same namespace and name.
+    ApplyWorkload {
+        /// The id to use if the workload is new.
+        id: WorkloadId,
+        /// The desired spec.
+        spec: Arc<WorkloadSpec>,
+    },
+    /// Marks a workload as deleting. Its controller then deletes the instances.
+    DeleteWorkload {
+        /// The workload.
+        id: WorkloadId,
+    },
+    /// Adds a pending instance of a workload's current revision.
+    CreateInstance {
+        /// The workload.
+        workload: WorkloadId,
+        /// The replica number, below the workload's `replicas`.
+        slot: u32,
+    },
+    /// Stops a workload instance and removes its files.
+    DeleteInstance {
+        /// The instance.
+        id: InstanceId,
+        /// Why it is deleted. Ignored if it has already finished.
+        reason: Option<Reason>,
+        /// The reason in words.
+        message: String,
+    },
+    /// Removes a deleting workload whose instances have all finished, with their records and logs.
+    RemoveWorkload {
+        /// The workload.
+        id: WorkloadId,
     },
     /// Stores a token.
     CreateToken {
@@ -524,8 +557,8 @@ pub struct Incomplete {
 pub struct Plan {
     /// Tasks.
     pub placements: Vec<Placement>,
-    /// Sandboxes.
-    pub sandboxes: Vec<(InstanceId, NodeId)>,
+    /// Instances.
+    pub instances: Vec<(InstanceId, NodeId)>,
     /// Jobs whose tasks that wait on a node are called back from it: the place is another's.
     pub recalls: Vec<(JobId, NodeId)>,
 }
@@ -538,7 +571,7 @@ impl Plan {
 
     /// Whether it places anything.
     pub fn places(&self) -> bool {
-        !self.placements.is_empty() || !self.sandboxes.is_empty()
+        !self.placements.is_empty() || !self.instances.is_empty()
     }
 }
 
@@ -583,18 +616,4 @@ pub struct Metric {
     pub value: f64,
     /// The whole line, JSON text, at most [`METRIC_LINE_MAX`] bytes.
     pub line: Arc<str>,
-}
-
-/// What is so with a sandbox on its node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SandboxStatus {
-    /// It runs and takes execs.
-    Running {
-        /// Since when.
-        at: TimeMs,
-    },
-    /// It ended.
-    Exited(RunReport),
-    /// The node does not know it.
-    Gone,
 }

@@ -1,9 +1,9 @@
-//! Checks whether a node can run a job or sandbox, ignoring free capacity. Used by both the scheduler and `decide`.
+//! Checks whether a node can run a job or instance, ignoring free capacity. Used by both the scheduler and `decide`.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use prism_spec::{Attachments, ImageRef, IsolationSpec, JobSpec};
+use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, JobSpec};
 
 use prism_types::{FailureCause, VolumeAccess};
 
@@ -57,6 +57,23 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
         return Some(NodeMisfit::other(message));
     }
     lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
+}
+
+/// Why `node` can never run an instance; `None` if it can.
+pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    if spec.needs_isolation() && !node.facts.isolation {
+        return Some(NodeMisfit::new(
+            FailureCause::SandboxUnavailable,
+            NO_SANDBOXES,
+        ));
+    }
+    let kind = spec.kind.name();
+    if !node.offers.kinds.contains(kind) {
+        return Some(NodeMisfit::other(format!(
+            "has no driver for the kind {kind}"
+        )));
+    }
+    lacks_image(node, spec.image()).or_else(|| lacks_attached(node, &spec.attached))
 }
 
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
@@ -124,6 +141,10 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         }
         _ => {}
     }
+    lacks_image(node, image)
+}
+
+fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMisfit> {
     match image {
         ImageRef::Named(name)
             if image.digest().is_none() && !has_image(&node.facts.images, name) =>

@@ -1,6 +1,6 @@
 //! State invariants, checked by tests and the simulation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::JobSpec;
 use prism_types::{JobState, Name, NodeId, Resources, TaskState};
@@ -14,6 +14,7 @@ impl State {
     /// What does not hold, and where.
     pub fn check_invariants(&self) -> Result<(), String> {
         self.check_usage()?;
+        self.check_revisions()?;
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;
@@ -28,10 +29,10 @@ impl State {
                 *sum = sum.plus(&job.granted_on(*no), 1);
             }
         }
-        for sandbox in self.sandboxes.values().filter(|s| !s.state.is_final()) {
-            if let Some(node) = sandbox.node {
+        for instance in self.instances.values().filter(|s| !s.state.is_final()) {
+            if let Some(node) = instance.node {
                 let sum = granted.entry(node).or_default();
-                *sum = sum.plus(&sandbox.spec.reserves(), 1);
+                *sum = sum.plus(&instance.spec.reserves(), 1);
             }
         }
         for (id, node) in &self.nodes {
@@ -55,6 +56,21 @@ impl State {
         }
     }
 
+    /// Exactly the revisions that are current or have instances are stored.
+    fn check_revisions(&self) -> Result<(), String> {
+        let current = self.workloads().map(|w| (w.id, w.revision));
+        let used = self.instances().filter_map(|i| i.parent.revision_key());
+        let needed: BTreeSet<_> = current.chain(used).collect();
+        let stored = self.revisions.keys();
+        if !needed.iter().eq(stored.clone()) {
+            return Err(format!("revisions needed {needed:?}, stored {stored:?}"));
+        }
+        match needed.iter().find(|(id, _)| self.workload(*id).is_none()) {
+            Some((id, _)) => Err(format!("{id}: an instance of an unknown workload")),
+            None => Ok(()),
+        }
+    }
+
     /// Counted anew, the usage of every namespace is what the index says.
     fn check_usage(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Name, Usage> = BTreeMap::new();
@@ -66,16 +82,13 @@ impl State {
                 usage.resources = usage.resources.plus(&job.granted_on(*no), 1);
             }
         }
-        for sandbox in self.sandboxes.values().filter(|s| s.counts()) {
-            let usage = counted.entry(sandbox.spec.namespace.clone()).or_default();
-            usage.sandboxes += 1;
-            let placed = sandbox.node.is_some_and(|id| self.nodes.contains_key(&id));
-            let lanes = u32::from(placed && !sandbox.state.is_final());
-            usage.resources = usage.resources.plus(&sandbox.spec.resources, lanes);
-        }
-        for sandbox in self.sandboxes.values() {
-            let usage = counted.entry(sandbox.spec.namespace.clone()).or_default();
-            usage.resources.disk.0 += sandbox.kept_disk().0;
+        for instance in self.instances.values() {
+            let usage = counted.entry(instance.spec.namespace.clone()).or_default();
+            usage.sandboxes += u32::from(instance.counts_as_sandbox());
+            let placed = instance.node.is_some_and(|id| self.nodes.contains_key(&id));
+            let lanes = u32::from(placed && !instance.state.is_final());
+            usage.resources = usage.resources.plus(&instance.spec.resources, lanes);
+            usage.resources.disk.0 += instance.kept_disk().0;
         }
         counted.retain(|_, usage| *usage != Usage::default());
         if counted != self.index.usage {

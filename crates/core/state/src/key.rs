@@ -1,6 +1,6 @@
 //! Store keys, such as `jobs/01J…` and `tasks/01J…/0000002a`. Numbers have a fixed width so that keys sort numerically.
 
-use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, TokenId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, TokenId, WorkloadId};
 
 use crate::DenyTarget;
 
@@ -38,8 +38,17 @@ pub(crate) fn beam(job: JobId, beam: u32) -> String {
     format!("sweeps/{job}/{beam:08x}")
 }
 
-pub(crate) fn sandbox(id: InstanceId) -> String {
+/// All instances use the prefix under which released versions store sandboxes.
+pub(crate) fn instance(id: InstanceId) -> String {
     format!("sandboxes/{id}")
+}
+
+pub(crate) fn workload(id: WorkloadId) -> String {
+    format!("workloads/{id}")
+}
+
+pub(crate) fn revision(id: WorkloadId, revision: u64) -> String {
+    format!("revisions/{id}/{revision:016x}")
 }
 
 pub(crate) fn token(id: TokenId) -> String {

@@ -17,6 +17,9 @@ mod decide;
 mod failed_attempt;
 mod fit;
 mod history;
+mod instance;
+mod instance_index;
+mod instance_view;
 mod invariant;
 mod job;
 mod job_message;
@@ -34,13 +37,13 @@ mod ranges;
 mod record;
 mod retention;
 mod rotation;
-mod sandbox;
 mod secret;
 mod state;
 mod sweep;
 mod view;
 mod visibility;
 mod webhook;
+mod workload;
 
 pub use audit::{AUDIT_PREFIX, Actor, Audit, AuditCheck, Broken, Checked, Origin, audit_digest};
 pub use block::{BLOCK, Block};
@@ -52,16 +55,16 @@ pub use codec::{
 };
 pub use command::{
     Command, Expiry, IdempotencyKey, Incomplete, Join, METRIC_LINE_MAX, Metric, Placement, Plan,
-    Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, SandboxStatus, ServerSeen, Submission,
-    TaskResult,
+    Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult,
 };
 pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
     answered, decide, is_restorable, propose, reaches_node, restore,
 };
 pub use failed_attempt::FailedAttempt;
-pub use fit::{NodeMisfit, has_image, infeasible_reason, lacks, lacks_attached};
+pub use fit::{NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached};
 pub use history::{HistoryRecord, RemovedEvents};
+pub use instance::{INSTANCES_MAX, InstanceRecord, Parent};
 pub use job::Job;
 pub use job_stats::Seen;
 pub use key::{
@@ -76,14 +79,14 @@ pub use owner::OwnerRecord;
 pub use ranges::Ranges;
 pub use record::{
     BeamRecord, Best, Counts, Drain, EventRecord, Finish, JobRecord, KeyRecord, MetaRecord,
-    NodeFacts, NodeRecord, OutputRef, Phase, ResultRecord, Role, SandboxRecord, Subject,
-    SweepRecord, TokenRecord,
+    NodeFacts, NodeRecord, OutputRef, Phase, ResultRecord, Role, Subject, SweepRecord, TokenRecord,
 };
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use secret::SecretRecord;
 pub use state::{Queued, State};
 pub use sweep::Sweep;
-pub use view::{Desired, DesiredJob, DesiredSandbox, DesiredTask, TaskView};
+pub use view::{Desired, DesiredJob, DesiredTask, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};
+pub use workload::WorkloadRecord;

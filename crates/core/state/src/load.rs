@@ -8,9 +8,10 @@ use std::sync::Arc;
 use prism_types::{JobId, NodeNo};
 
 use crate::block::StoredBlock;
+use crate::codec::instance::{self, StoredInstance};
 use crate::codec::notes::unpack_job;
 use crate::codec::{
-    Corrupt, corrupt, decode, unpack, unpack_node, unpack_renewed, unpack_sandbox, unpack_spec,
+    Corrupt, corrupt, decode, decode_named, unpack, unpack_node, unpack_renewed, unpack_spec,
     unpack_token,
 };
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
@@ -23,6 +24,7 @@ struct Loaded {
     specs: BTreeMap<JobId, Arc<prism_spec::JobSpec>>,
     then: Vec<(Vec<u8>, JobId, Change)>,
     last: Vec<Change>,
+    instances: Vec<StoredInstance>,
 }
 
 impl State {
@@ -51,6 +53,8 @@ impl State {
         "history",
         "secrets/",
         "webhooks/",
+        "workloads/",
+        "revisions/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -111,8 +115,33 @@ impl State {
             state.check_child(&key, id, &change)?;
             state.apply(&[change]);
         }
+        state.load_instances(loaded.instances)?;
         state.apply(&loaded.last);
         Ok(state)
+    }
+
+    /// Adds the instances, once nodes, workloads and revisions are loaded.
+    fn load_instances(&mut self, instances: Vec<StoredInstance>) -> Result<(), Corrupt> {
+        if let Some(workload) = self
+            .workloads()
+            .find(|w| self.workload_spec(w.id).is_none())
+        {
+            let key = crate::key::workload(workload.id);
+            return Err(corrupt(key.as_bytes(), "its current revision is missing"));
+        }
+        if let Some((id, revision)) = self
+            .revisions
+            .keys()
+            .find(|(id, _)| self.workload(*id).is_none())
+        {
+            let key = crate::key::revision(*id, *revision);
+            return Err(corrupt(key.as_bytes(), "it belongs to no workload"));
+        }
+        for stored in instances {
+            let record = instance::resolve(stored, self)?;
+            self.put_instance(&record);
+        }
+        Ok(())
     }
 
     /// Whether what belongs to a job fits it.
@@ -181,7 +210,11 @@ impl State {
                 out.extend(beams.map(|(i, b)| Change::Beam(*id, *i, b.clone())));
             }
         }
-        out.extend(self.sandboxes.values().cloned().map(Change::Sandbox));
+        out.extend(self.workloads().cloned().map(Change::Workload));
+        for ((id, revision), spec) in &self.revisions {
+            out.push(Change::Revision(*id, *revision, Arc::clone(spec)));
+        }
+        out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
         let namespaces = self.namespaces.0.values();
         let said = namespaces.filter(|n| **n != NamespaceRecord::untouched(n.name.clone()));
@@ -249,9 +282,9 @@ impl Loaded {
                 unpack_renewed,
             )?))),
             "gossip" => self.last.push(Change::Gossip(decode(key, value, unpack)?)),
-            "sandboxes" => self
-                .last
-                .push(Change::Sandbox(decode(key, value, unpack_sandbox)?)),
+            "sandboxes" => self.instances.push(instance::decode(key, value)?),
+            "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
+            "revisions" => self.first.push(decode_revision(key, rest, value)?),
             "webhooks" => self.last.push(Change::Webhook(decode(key, value, unpack)?)),
             "secrets" => self.last.push(Change::Secret(decode(key, value, unpack)?)),
             "keys" => self
@@ -310,6 +343,13 @@ impl Loaded {
         self.then.push((key.to_vec(), job, change));
         Ok(())
     }
+}
+
+fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, Corrupt> {
+    let (id, number) = rest.split_once('/').unwrap_or((rest, ""));
+    let number = u64::from_str_radix(number, 16).map_err(|e| corrupt(key, e))?;
+    let spec = decode_named(key, value)?;
+    Ok(Change::Revision(id_of(key, id)?, number, spec))
 }
 
 fn id_of<T: FromStr>(key: &[u8], text: &str) -> Result<T, Corrupt>

@@ -28,7 +28,7 @@ impl std::fmt::Display for Quota {
             self.memory.map(|most| format!("memory {most}")),
             self.disk.map(|most| format!("disk {most}")),
             self.instances.map(|most| format!("instances {most}")),
-            self.sandboxes.map(|most| format!("sandboxes {most}")),
+            self.instances.map(|most| format!("sandboxes {most}")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         match parts.is_empty() {

@@ -16,7 +16,7 @@ pub struct Node {
     pub(crate) lanes: BTreeMap<JobId, u32>,
     pub(crate) jobs: BTreeSet<JobId>,
     pub(crate) tasks: u32,
-    pub(crate) sandboxes: BTreeSet<InstanceId>,
+    pub(crate) instances: BTreeSet<InstanceId>,
     pub(crate) failures: NodeFailures,
 }
 
@@ -28,7 +28,7 @@ impl Node {
             lanes: BTreeMap::new(),
             jobs: BTreeSet::new(),
             tasks: 0,
-            sandboxes: BTreeSet::new(),
+            instances: BTreeSet::new(),
             failures: NodeFailures::default(),
         }
     }
@@ -38,7 +38,7 @@ impl Node {
         &self.record
     }
 
-    /// What its lanes and sandboxes are granted; never more than its capacity.
+    /// What its lanes and instances are granted; never more than its capacity.
     pub fn reserved(&self) -> Resources {
         self.reserved
     }
@@ -63,9 +63,9 @@ impl Node {
         self.tasks
     }
 
-    /// Sandboxes on it that are not over.
-    pub fn sandboxes(&self) -> &BTreeSet<InstanceId> {
-        &self.sandboxes
+    /// Active instances on the node.
+    pub fn instances(&self) -> &BTreeSet<InstanceId> {
+        &self.instances
     }
 
     /// Whether anything new may be placed on it.

@@ -1,10 +1,10 @@
-//! Records who created each job, sandbox, token and join token. Older servers ignore these separate keys, so they can
+//! Records who created each job, sandbox, workload, token and join token. Older servers ignore these separate keys, so they can
 //! still lead during an upgrade.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{Id, InstanceId, JobId, TokenId};
+use prism_types::{Id, InstanceId, JobId, TokenId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Change, Role, State, TokenRecord};
@@ -66,7 +66,8 @@ impl State {
     pub(crate) fn stray_owners(&self) -> impl Iterator<Item = Change> {
         let is_there = |id: Id| {
             self.jobs.contains_key(&JobId(id))
-                || self.sandboxes.contains_key(&InstanceId(id))
+                || self.instances.contains_key(&InstanceId(id))
+                || self.workloads.contains_key(&WorkloadId(id))
                 || self.tokens.contains_key(&TokenId(id))
                 || self.join_tokens.contains_key(&TokenId(id))
         };
@@ -84,11 +85,13 @@ impl State {
         let gone = |id: Id| self.owner(id).map(|_| Change::OwnerRemoved(id));
         let follows = |change: &Change| match change {
             Change::JobAdded(job, _) => made(job.id.0),
-            Change::Sandbox(new) if !self.sandboxes.contains_key(&new.id) => made(new.id.0),
+            Change::Instance(new) if !self.instances.contains_key(&new.id) => made(new.id.0),
+            Change::Workload(new) if !self.workloads.contains_key(&new.id) => made(new.id.0),
             Change::Token(new) if !self.tokens.contains_key(&new.id) => made(new.id.0),
             Change::JoinToken(new) if !self.join_tokens.contains_key(&new.id) => made(new.id.0),
             Change::JobRemoved(job) => gone(job.id.0),
-            Change::SandboxRemoved(id) => gone(id.0),
+            Change::InstanceRemoved(id) => gone(id.0),
+            Change::WorkloadRemoved(id) => gone(id.0),
             Change::TokenRemoved(id) | Change::JoinTokenRemoved(id) => gone(id.0),
             _ => None,
         };

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::{Chosen, SandboxSpec};
+use prism_spec::Chosen;
 use prism_types::{
-    Bytes, Id, InstanceId, InstanceState, JobId, JobState, Labels, Name, NodeId, NodeNo,
-    NodeOffers, NodeState, Reason, Resources, RunReport, Scope, TaskState, TimeMs, TokenId,
+    Bytes, Id, InstanceId, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState,
+    Reason, Resources, RunReport, Scope, TaskState, TimeMs, TokenId, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -206,31 +206,6 @@ pub struct BeamRecord {
     pub resumed: bool,
 }
 
-/// `sandboxes/ID`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct SandboxRecord {
-    /// The sandbox.
-    pub id: InstanceId,
-    /// What was asked for.
-    pub spec: Arc<SandboxSpec>,
-    /// Its state.
-    pub state: InstanceState,
-    /// Where it is (or was).
-    pub node: Option<NodeId>,
-    /// Asked for.
-    pub created: TimeMs,
-    /// Running since.
-    pub started: Option<TimeMs>,
-    /// Over since.
-    pub finished: Option<TimeMs>,
-    /// End of its lease of life.
-    pub expires: Option<TimeMs>,
-    /// Why it ended or ends.
-    pub reason: Option<Reason>,
-    /// The same for people.
-    pub message: String,
-}
-
 /// What a token may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -297,6 +272,8 @@ pub enum Subject {
     Token(TokenId),
     /// A namespace.
     Namespace(Name),
+    /// A workload or one of its instances.
+    Workload(WorkloadId),
 }
 
 /// `events/SEQ`: one thing that happened.

@@ -4,12 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, TimeMs, TokenId};
+use prism_types::{
+    Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, TimeMs, TokenId, WorkloadId,
+};
 
 use crate::namespace::Namespaces;
 use crate::{
-    DeniedRecord, DenyTarget, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord,
-    MetaRecord, Node, SandboxRecord, ServerRecord, TokenRecord, Usage,
+    DeniedRecord, DenyTarget, GossipRecord, InstanceRecord, Job, JoinTokenRecord, KeyRecord,
+    MemberRecord, MetaRecord, Node, ServerRecord, TokenRecord, Usage,
 };
 
 /// The replicated state.
@@ -18,7 +20,9 @@ pub struct State {
     pub(crate) meta: MetaRecord,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) jobs: BTreeMap<JobId, Job>,
-    pub(crate) sandboxes: BTreeMap<InstanceId, SandboxRecord>,
+    pub(crate) instances: BTreeMap<InstanceId, InstanceRecord>,
+    pub(crate) workloads: BTreeMap<WorkloadId, crate::WorkloadRecord>,
+    pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, Arc<prism_spec::InstanceSpec>>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
@@ -114,17 +118,11 @@ pub(crate) struct Index {
     pub due: BTreeSet<(TimeMs, JobId, u32)>,
     /// Sweeps by when their budget is used up.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
-    pub sandboxes_pending: BTreeSet<InstanceId>,
-    /// Names of sandboxes that are not over, by namespace.
-    pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, InstanceId>>,
+    pub instances: crate::instance_index::InstanceIndex,
+    /// By name, then by namespace.
+    pub workload_by_name: BTreeMap<Name, BTreeMap<Name, WorkloadId>>,
     /// What is in use by namespace, where anything is.
     pub usage: BTreeMap<Name, Usage>,
-    /// When a living sandbox's time is over, or a dead one is forgotten.
-    pub sandbox_timer: BTreeSet<(TimeMs, InstanceId)>,
-    /// Sandboxes that are over, by the node that keeps their files.
-    pub sandboxes_kept: BTreeSet<(NodeId, InstanceId)>,
-    /// Sandboxes that their owners removed, by the node that had them, for as long as they are remembered.
-    pub sandboxes_deleted: BTreeSet<(NodeId, InstanceId)>,
     pub token_by_hash: BTreeMap<[u8; 32], TokenId>,
     /// When join tokens expire.
     pub join_token_timer: BTreeSet<(TimeMs, TokenId)>,

@@ -11,7 +11,7 @@ use prism_types::{
 
 use crate::{
     Cell, DeniedRecord, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord,
-    Node, Phase, Queued, SandboxRecord, ServerRecord, State, TokenRecord,
+    Node, Phase, Queued, ServerRecord, State, TokenRecord,
 };
 
 /// One task as others see it.
@@ -40,8 +40,8 @@ pub struct TaskView {
 pub struct Desired {
     /// Its tasks by job.
     pub jobs: Vec<DesiredJob>,
-    /// Its sandboxes.
-    pub sandboxes: Vec<DesiredSandbox>,
+    /// Its active instances.
+    pub instances: Vec<InstanceId>,
 }
 
 /// Tasks of one job that a node should have.
@@ -89,15 +89,6 @@ pub struct DesiredTask {
     pub started: bool,
     /// Set if it is to be stopped, and why.
     pub stop: Option<Reason>,
-}
-
-/// One sandbox that a node should have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DesiredSandbox {
-    /// The sandbox.
-    pub id: InstanceId,
-    /// It is to be stopped.
-    pub stop: bool,
 }
 
 impl State {
@@ -251,22 +242,6 @@ impl State {
         })
     }
 
-    /// Every sandbox, oldest first; those that are over stay for an hour.
-    pub fn sandboxes(&self) -> impl DoubleEndedIterator<Item = &SandboxRecord> {
-        self.sandboxes.values()
-    }
-
-    /// A sandbox by id.
-    pub fn sandbox(&self, id: InstanceId) -> Option<&SandboxRecord> {
-        self.sandboxes.get(&id)
-    }
-
-    /// Sandboxes that wait for a place, oldest first.
-    pub fn sandboxes_pending(&self) -> impl Iterator<Item = &SandboxRecord> {
-        let ids = self.index.sandboxes_pending.iter();
-        ids.filter_map(|id| self.sandboxes.get(id))
-    }
-
     /// Every token, oldest first.
     pub fn tokens(&self) -> impl DoubleEndedIterator<Item = &TokenRecord> {
         self.tokens.values()
@@ -348,7 +323,7 @@ impl State {
             of.into_iter().flatten().max().unwrap_or_default()
         });
         let nodes = self.nodes.values().map(|n| n.record.since);
-        let sandboxes = self.sandboxes.values().map(|s| {
+        let instances = self.instances.values().map(|s| {
             let of = [Some(s.created), s.finished];
             of.into_iter().flatten().max().unwrap_or_default()
         });
@@ -360,17 +335,23 @@ impl State {
             let longest = spec.map_or(Millis(0), |b| crate::backoff::longest(&b));
             before(*at, longest)
         });
-        let moments = jobs.chain(nodes).chain(sandboxes).chain(keys).chain(due);
+        let moments = jobs
+            .chain(nodes)
+            .chain(instances)
+            .chain(self.workloads().map(|w| w.updated))
+            .chain(keys)
+            .chain(due);
         moments.max().unwrap_or_default()
     }
 
     /// The time that new ids are not to be before: their order is that in which things were made, whatever clocks have said.
     pub fn latest_id_time(&self) -> TimeMs {
         let job = self.jobs.keys().next_back().map(|id| id.0);
-        let sandbox = self.sandboxes.keys().next_back().map(|id| id.0);
+        let instance = self.instances.keys().next_back().map(|id| id.0);
         let ids = job
             .into_iter()
-            .chain(sandbox)
+            .chain(instance)
+            .chain(self.workloads.keys().next_back().map(|id| id.0))
             .chain(self.removed.keys().next_back().copied())
             .map(|id| TimeMs(id.unix_ms()));
         let spaces = self.namespaces.0.values().map(|space| space.created);
@@ -389,13 +370,13 @@ impl State {
     pub fn next_timer(&self) -> Option<TimeMs> {
         let i = &self.index;
         let due = i.due.first().map(|(at, ..)| *at);
-        let sandbox = i.sandbox_timer.first().map(|(at, _)| *at);
+        let instance = i.instances.timers.first().map(|(at, _)| *at);
         let key = i.key_timer.first().map(|(at, _)| *at);
         let join = i.join_token_timer.first().map(|(at, _)| *at);
         let draining = i.draining.iter().filter_map(|id| self.nodes.get(id));
         let drain = crate::decide::next_drain(draining);
         let budget = i.budgets.first().map(|(at, _)| *at);
-        [due, budget, sandbox, key, join, drain]
+        [due, budget, instance, key, join, drain]
             .into_iter()
             .flatten()
             .min()
@@ -419,18 +400,9 @@ impl State {
                 .filter_map(|i| desired_task(job, i, drained))
                 .collect(),
         });
-        let sandboxes = node
-            .sandboxes
-            .iter()
-            .filter_map(|id| self.sandboxes.get(id));
         Desired {
             jobs: jobs.collect(),
-            sandboxes: sandboxes
-                .map(|s| DesiredSandbox {
-                    id: s.id,
-                    stop: s.state == prism_types::InstanceState::Stopping,
-                })
-                .collect(),
+            instances: node.instances.iter().copied().collect(),
         }
     }
 }

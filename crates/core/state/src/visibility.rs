@@ -7,7 +7,7 @@ use prism_types::{FailureCause, JobId, Name, Reason, Rejection, nearest};
 
 use crate::namespace::default_name;
 use crate::view::not_found;
-use crate::{Job, NamespaceRecord, RemovedRecord, SandboxRecord, State, Usage};
+use crate::{InstanceRecord, Job, NamespaceRecord, RemovedRecord, State, Usage, WorkloadRecord};
 
 /// Namespaces named in a sentence.
 const NAMED_MAX: usize = 6;
@@ -182,17 +182,17 @@ impl State {
         &self,
         text: &str,
         visibility: &Visibility,
-    ) -> Result<&SandboxRecord, Rejection> {
-        let by_id = text.parse().ok().and_then(|id| self.sandboxes.get(&id));
+    ) -> Result<&InstanceRecord, Rejection> {
+        let by_id = text.parse().ok().and_then(|id| self.sandbox(id));
         if let Some(sandbox) = by_id.filter(|s| visibility.sees(&s.spec.namespace)) {
             return Ok(sandbox);
         }
         let named = text.parse::<Name>().ok();
-        let named = named.and_then(|name| self.index.sandbox_by_name.get(&name));
+        let named = named.and_then(|name| self.index.instances.sandbox_by_name.get(&name));
         let named = named.into_iter().flatten();
         let mut here = named.filter(|(space, _)| visibility.looks_in(space));
         match (here.next(), here.next()) {
-            (Some((_, id)), None) => self.sandboxes.get(id),
+            (Some((_, id)), None) => self.instances.get(id),
             (Some((one, _)), Some((other, _))) => {
                 return Err(Rejection::new(
                     Reason::Conflict,
@@ -220,7 +220,7 @@ impl State {
             }
             None => match self.find_removed("sandbox", text, visibility) {
                 Some(removed) => removed.rejection(),
-                None => not_found("sandbox", text, visibility.known(&self.index.sandbox_by_name)),
+                None => not_found("sandbox", text, visibility.known(&self.index.instances.sandbox_by_name)),
             },
         })
     }
@@ -233,13 +233,13 @@ impl State {
         &self,
         text: &str,
         visibility: &Visibility,
-    ) -> Result<&SandboxRecord, Rejection> {
+    ) -> Result<&InstanceRecord, Rejection> {
         self.find_sandbox(text, visibility).or_else(|none| {
             let has_files =
-                |s: &SandboxRecord| s.is_kept() || !s.state.is_final() && !s.is_deleted();
+                |s: &InstanceRecord| s.is_kept() || !s.state.is_final() && !s.is_deleted();
             // A name never goes back to an earlier holder: a repeated removal would take that one too.
             let mut seen = std::collections::BTreeSet::new();
-            let mut named = self.sandboxes.values().rev().filter(|s| {
+            let mut named = self.sandboxes().rev().filter(|s| {
                 s.spec
                     .name
                     .as_ref()
@@ -256,11 +256,44 @@ impl State {
     }
 
     /// The newest sandbox of a name, over or not.
-    pub fn last_sandbox(&self, name: &str, visibility: &Visibility) -> Option<&SandboxRecord> {
+    pub fn last_sandbox(&self, name: &str, visibility: &Visibility) -> Option<&InstanceRecord> {
         let name = name.parse::<Name>().ok()?;
-        let mut latest = self.sandboxes.values().rev();
+        let mut latest = self.sandboxes().rev();
         latest
             .find(|s| s.spec.name.as_ref() == Some(&name) && visibility.looks_in(&s.spec.namespace))
+    }
+
+    /// A workload by id or name.
+    ///
+    /// # Errors
+    /// When there is none, or when several visible namespaces have one of that name.
+    pub fn find_workload(
+        &self,
+        text: &str,
+        visibility: &Visibility,
+    ) -> Result<&WorkloadRecord, Rejection> {
+        let by_id = text.parse().ok().and_then(|id| self.workload(id));
+        if let Some(workload) = by_id.filter(|w| visibility.sees(&w.namespace)) {
+            return Ok(workload);
+        }
+        let names = &self.index.workload_by_name;
+        let named = text.parse::<Name>().ok().and_then(|name| names.get(&name));
+        let mut visible = named
+            .into_iter()
+            .flatten()
+            .filter(|(namespace, _)| visibility.looks_in(namespace))
+            .filter_map(|(_, id)| self.workload(*id));
+        match (visible.next(), visible.next()) {
+            (Some(workload), None) => Ok(workload),
+            (Some(one), Some(other)) => {
+                let message = format!(
+                    "workload {text:?} exists in the namespaces {} and {}: select one with --namespace",
+                    one.namespace, other.namespace
+                );
+                Err(Rejection::new(Reason::Conflict, message))
+            }
+            (None, _) => Err(not_found("workload", text, visibility.known(names))),
+        }
     }
 
     /// Every namespace by name, with what is in use there; `default` is always among them.

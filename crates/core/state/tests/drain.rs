@@ -128,7 +128,7 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
         });
         w.ok(Command::Assign(Plan {
             placements: Vec::new(),
-            sandboxes: vec![(sandbox_id(n), node_id(0))],
+            instances: vec![(sandbox_id(n), node_id(0))],
             ..Plan::default()
         }));
     }
@@ -142,10 +142,10 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
     assert!(!deleted.message.contains("drained"), "{}", deleted.message);
     assert_eq!(phase(&w), Some(Phase::Stopping));
     for n in 1..=2 {
-        w.ok(Command::SandboxReport {
+        w.ok(Command::InstanceReport {
             node: node_id(0),
             id: sandbox_id(n),
-            status: SandboxStatus::Exited(exit(137)),
+            status: InstanceStatus::new(0, InstancePhase::Exited(exit(137))),
         });
     }
     w.pass(0);

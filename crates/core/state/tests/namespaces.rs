@@ -31,7 +31,7 @@ fn create(n: u64, namespace: &str, label: Option<&str>) -> Command {
 fn place_sandbox(w: &mut World, n: u64) -> Reply {
     w.ok(Command::Assign(Plan {
         placements: Vec::new(),
-        sandboxes: vec![(sandbox_id(n), node_id(0))],
+        instances: vec![(sandbox_id(n), node_id(0))],
         ..Plan::default()
     }))
 }
@@ -154,7 +154,7 @@ fn two_placements_of_one_plan_share_what_the_quota_leaves() {
     };
     w.ok(Command::Assign(Plan {
         placements: vec![placement(0, 0), placement(1, 2)],
-        sandboxes: Vec::new(),
+        instances: Vec::new(),
         ..Plan::default()
     }));
     assert_eq!(w.job(job).lanes_total(), 2);
@@ -203,10 +203,10 @@ fn sandboxes_beyond_their_number_are_refused_and_beyond_resources_wait() {
     );
     w.check();
     w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
-    w.ok(Command::SandboxReport {
+    w.ok(Command::InstanceReport {
         node: node_id(0),
         id: sandbox_id(1),
-        status: SandboxStatus::Gone,
+        status: InstanceStatus::new(0, InstancePhase::Gone),
     });
     assert_eq!(
         place_sandbox(&mut w, 2),
@@ -430,7 +430,7 @@ proptest! {
                 _ => if made > 0 {
                     let id = sandbox_id(1 + u64::from(n) % made);
                     let _over = w.run(Command::DeleteSandbox { id });
-                    w.ok(Command::SandboxReport { node: node_id(0), id, status: SandboxStatus::Gone });
+                    w.ok(Command::InstanceReport { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) });
                 },
             }
             let used = w.state.usage(&name("team"));

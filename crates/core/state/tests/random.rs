@@ -130,7 +130,7 @@ impl Run {
                 lanes: u32::from(s.c % 5),
                 tasks,
             }],
-            sandboxes: Vec::new(),
+            instances: Vec::new(),
             ..Plan::default()
         };
         self.send(Command::Assign(plan));
@@ -236,16 +236,16 @@ impl Run {
             }
             1 => self.send(Command::Assign(Plan {
                 placements: Vec::new(),
-                sandboxes: vec![(id, node)],
+                instances: vec![(id, node)],
                 ..Plan::default()
             })),
             2 => {
-                let status = SandboxStatus::Running { at: self.w.now };
-                self.send(Command::SandboxReport { node, id, status });
+                let status = InstanceStatus::new(0, InstancePhase::Running { since: self.w.now });
+                self.send(Command::InstanceReport { node, id, status });
             }
             3 => {
-                let status = SandboxStatus::Gone;
-                self.send(Command::SandboxReport { node, id, status });
+                let status = InstanceStatus::new(0, InstancePhase::Gone);
+                self.send(Command::InstanceReport { node, id, status });
             }
             _ => self.send(Command::DeleteSandbox { id }),
         }
@@ -301,10 +301,10 @@ impl Run {
             let id = sandbox_id(sandbox);
             self.send(Command::DeleteSandbox { id });
             for n in 0..NODES {
-                self.send(Command::SandboxReport {
+                self.send(Command::InstanceReport {
                     node: node_id(n),
                     id,
-                    status: SandboxStatus::Gone,
+                    status: InstanceStatus::new(0, InstancePhase::Gone),
                 });
             }
         }
@@ -332,7 +332,7 @@ impl Run {
             };
             self.send(Command::Assign(Plan {
                 placements: vec![placement],
-                sandboxes: Vec::new(),
+                instances: Vec::new(),
                 ..Plan::default()
             }));
         }

@@ -75,7 +75,7 @@ fn old() -> World {
     }
     w.ok(Command::Assign(Plan {
         placements: Vec::new(),
-        sandboxes: vec![(sandbox_id(1), node_id(1))],
+        instances: vec![(sandbox_id(1), node_id(1))],
         ..Plan::default()
     }));
     w
@@ -146,6 +146,17 @@ fn restored(old: &World, own: &World) -> (World, Restored) {
     w.state = w.reloaded();
     w.check();
     (w, made)
+}
+
+#[test]
+fn a_workload_is_restored_with_its_instances_lost() {
+    let mut old = World::for_workloads();
+    old.ok(apply_workload(1, 1, process_spec("server")));
+    let id = old.add_instance(1, 0);
+    old.run_instance(id);
+    let (w, _) = restored(&old, &new());
+    assert!(w.state.workloads().eq(old.state.workloads()));
+    assert_eq!(w.instance(id).reason, Some(Reason::Lost));
 }
 
 #[test]
@@ -350,7 +361,7 @@ proptest! {
                 }
                 1 | 2 => drop(w.run(Command::Assign(Plan {
                     placements: vec![Placement { job, node: node_id(node), lanes: 2, tasks: vec![index] }],
-                    sandboxes: vec![(sandbox_id(2), node_id(node))],
+                    instances: vec![(sandbox_id(2), node_id(node))],
                     ..Plan::default()
                 }))),
                 3 if w.state.task(job, index).is_some() => drop(w.start(job, node, index)),

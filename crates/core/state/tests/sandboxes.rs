@@ -18,16 +18,16 @@ fn create(n: u64, label: Option<&str>) -> Command {
 fn place(w: &mut World, n: u64) -> Reply {
     w.ok(Command::Assign(Plan {
         placements: Vec::new(),
-        sandboxes: vec![(sandbox_id(n), node_id(0)), (sandbox_id(n), node_id(0))],
+        instances: vec![(sandbox_id(n), node_id(0)), (sandbox_id(n), node_id(0))],
         ..Plan::default()
     }))
 }
 
-fn report(w: &mut World, n: u64, status: SandboxStatus) -> Reply {
-    w.ok(Command::SandboxReport {
+fn report(w: &mut World, n: u64, phase: InstancePhase) -> Reply {
+    w.ok(Command::InstanceReport {
         node: node_id(0),
         id: sandbox_id(n),
-        status,
+        status: InstanceStatus::new(0, phase),
     })
 }
 
@@ -48,15 +48,16 @@ fn a_sandbox_lives_and_ends() {
         }
     );
     let at = w.now;
-    report(&mut w, 1, SandboxStatus::Running { at });
+    report(&mut w, 1, InstancePhase::Running { since: at });
     assert_eq!(state(&w, 1), InstanceState::Running);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     w.check();
     w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
     assert_eq!(state(&w, 1), InstanceState::Stopping);
-    assert!(w.state.desired_for(node_id(0)).sandboxes[0].stop);
+    assert_eq!(w.state.desired_for(node_id(0)).instances, [sandbox_id(1)]);
+    assert!(w.instance(sandbox_id(1)).is_deleted());
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
-    report(&mut w, 1, SandboxStatus::Exited(exit(137)));
+    report(&mut w, 1, InstancePhase::Exited(exit(137)));
     assert_eq!(state(&w, 1), InstanceState::Stopped);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 2048));
     w.check();
@@ -96,7 +97,7 @@ fn a_sandbox_dies_with_its_node() {
     w.ok(create(2, None));
     place(&mut w, 1);
     place(&mut w, 2);
-    report(&mut w, 2, SandboxStatus::Gone);
+    report(&mut w, 2, InstancePhase::Gone);
     assert_eq!(state(&w, 2), InstanceState::Failed);
     w.ok(Command::SetNodeState {
         id: node_id(0),
@@ -115,15 +116,15 @@ fn a_sandbox_dies_with_its_node() {
 #[test]
 fn files_are_kept_through_a_stop_and_a_failed_start_until_it_is_deleted() {
     let (mut w, id) = (World::new(1, 1), sandbox_id(1));
-    let kept = |w: &World| w.state.sandboxes_kept(node_id(0)).count();
+    let kept = |w: &World| w.state.instances_kept(node_id(0)).count();
     w.ok(create(1, None));
     place(&mut w, 1);
     let at = w.now;
-    report(&mut w, 1, SandboxStatus::Running { at });
+    report(&mut w, 1, InstancePhase::Running { since: at });
     for command in [Command::StopSandbox { id }, Command::StartSandbox { id }] {
         w.ok(command);
         w.check();
-        report(&mut w, 1, SandboxStatus::Gone);
+        report(&mut w, 1, InstancePhase::Gone);
         w.check();
         assert_eq!(kept(&w), 1);
     }
@@ -264,16 +265,16 @@ fn its_own_files_take_no_room_from_a_sandbox_when_its_node_greets_again() {
     });
     place(&mut w, 1);
     let at = w.now;
-    report(&mut w, 1, SandboxStatus::Running { at });
+    report(&mut w, 1, InstancePhase::Running { since: at });
     assert_eq!(greet(&mut w, 1_800), Bytes::mib(3_000));
     assert_eq!(greet(&mut w, 0), Bytes::mib(2_400), "others have filled it");
     assert_eq!(state(&w, 1), InstanceState::Running);
     w.ok(Command::StopSandbox { id });
-    report(&mut w, 1, SandboxStatus::Exited(exit(0)));
+    report(&mut w, 1, InstancePhase::Exited(exit(0)));
     greet(&mut w, 1_800);
     w.ok(Command::StartSandbox { id });
     assert_eq!(state(&w, 1), InstanceState::Starting);
     w.ok(Command::DeleteSandbox { id });
-    report(&mut w, 1, SandboxStatus::Exited(exit(0)));
+    report(&mut w, 1, InstancePhase::Exited(exit(0)));
     assert_eq!(greet(&mut w, 1_000), Bytes::mib(1_000));
 }

@@ -132,7 +132,7 @@ typed_id!(
     NodeId
 );
 typed_id!(
-    /// A sandbox.
+    /// An instance: a sandbox or a replica of a workload.
     InstanceId
 );
 typed_id!(

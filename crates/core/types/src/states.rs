@@ -91,11 +91,11 @@ states! {
 }
 
 states! {
-    /// A sandbox.
+    /// An instance: a sandbox or a replica of a workload.
     InstanceState {
         /// Waits for a place.
         Pending = "PENDING",
-        /// Placed, being started.
+        /// Scheduled and starting, or waiting in backoff for a restart.
         Starting = "STARTING",
         /// Runs and takes execs.
         Running = "RUNNING",

@@ -33,10 +33,22 @@ impl DataFormat {
     pub(super) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
         match self {
             Self::Legacy => legacy(record),
-            Self::Named => named::append(record, vec![NAMED_VERSION])
-                .expect("records contain only types that MessagePack supports"),
+            Self::Named => encode_named(record),
         }
     }
+}
+
+/// Encodes a record with field names, including its version byte.
+pub(super) fn encode_named<T: Serialize>(record: &T) -> Vec<u8> {
+    named::append(record, vec![NAMED_VERSION])
+        .expect("records contain only types that MessagePack supports")
+}
+
+/// Decodes a record that has no legacy layout.
+pub(crate) fn decode_named<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
+    decode(key, value, |key, _| {
+        Err(corrupt(key, "unsupported record version"))
+    })
 }
 
 type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, Corrupt>;

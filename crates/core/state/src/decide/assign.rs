@@ -1,16 +1,17 @@
 //! Applies a scheduling plan. The scheduler saw an older state, so each placement is checked again and dropped if
 //! invalid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::{Chooser, IsolationSpec};
-use prism_types::{InstanceId, InstanceState, JobState, NodeId, Reason, TaskState};
+use prism_spec::Chooser;
+use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
 
 use super::draft::Draft;
 use super::job_draft::JobDraft;
 use crate::{
-    Action, Change, Node, Placement, Plan, Reply, SandboxRecord, Subject, infeasible_reason, lacks,
+    Action, InstanceRecord, Node, Placement, Plan, Reply, Subject, infeasible_reason,
+    instance_misfit,
 };
 
 /// Most tasks that one node holds.
@@ -25,8 +26,12 @@ pub(super) fn assign(d: &mut Draft<'_>, plan: &Plan) -> Reply {
         accepted += taken;
         dropped += u32::try_from(placement.tasks.len()).unwrap_or(u32::MAX) - taken;
     }
-    for (id, node) in &plan.sandboxes {
-        let placed = place_sandbox(d, *id, *node);
+    let mut started = BTreeSet::new();
+    for (id, node) in &plan.instances {
+        let placed = !started.contains(id) && place_instance(d, *id, *node);
+        if placed {
+            started.insert(*id);
+        }
         accepted += u32::from(placed);
         dropped += u32::from(!placed);
     }
@@ -132,29 +137,23 @@ fn mark_running(d: &mut Draft<'_>, p: &Placement) {
     }
 }
 
-fn place_sandbox(d: &mut Draft<'_>, id: InstanceId, node: NodeId) -> bool {
-    let sandbox = d.state.sandboxes.get(&id);
-    let Some(sandbox) = sandbox.filter(|s| s.state == InstanceState::Pending) else {
+fn place_instance(d: &mut Draft<'_>, id: InstanceId, node: NodeId) -> bool {
+    let instance = d.state.instances.get(&id);
+    let Some(instance) = instance.filter(|s| s.state == InstanceState::Pending) else {
         return false;
     };
-    let twice = d
-        .changes
-        .iter()
-        .any(|c| matches!(c, Change::Sandbox(s) if s.id == id));
-    !twice && put_sandbox(d, sandbox, node).is_ok()
+    start_instance(d, instance, node).is_ok()
 }
 
-/// Starts a sandbox on a node, or says what is wrong with the node.
-pub(super) fn put_sandbox(
+/// Starts an instance on a node, or says what is wrong with the node.
+pub(super) fn start_instance(
     d: &mut Draft<'_>,
-    sandbox: &SandboxRecord,
+    instance: &InstanceRecord,
     node_id: NodeId,
 ) -> Result<(), String> {
-    let (id, spec) = (sandbox.id, &sandbox.spec);
+    let (id, spec) = (instance.id, &instance.spec);
     let node = open_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
-    if let Some(why) = lacks(&node.record, &spec.image, IsolationSpec::Sandbox)
-        .or_else(|| crate::lacks_attached(&node.record, &spec.attached))
-    {
+    if let Some(why) = instance_misfit(&node.record, spec) {
         return Err(why.message);
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);
@@ -168,7 +167,7 @@ pub(super) fn put_sandbox(
     }
     // The files of one that is started again are counted already.
     let mut more = spec.resources;
-    more.disk.0 -= d.state.sandbox(id).map_or(0, |known| known.kept_disk().0);
+    more.disk.0 -= d.state.instance(id).map_or(0, |known| known.kept_disk().0);
     if !d.quota_holds(&spec.namespace, &more) {
         return Err(format!(
             "cannot run it because the quota of namespace {} is exhausted",
@@ -177,18 +176,12 @@ pub(super) fn put_sandbox(
     }
     d.use_resources(&spec.namespace, &more);
     d.set_reserved(node, reserved);
-    d.changes.push(Change::Sandbox(SandboxRecord {
+    let record = InstanceRecord {
         state: InstanceState::Starting,
         node: Some(node_id),
-        ..sandbox.clone()
-    }));
-    d.actions.push(Action::StartSandbox { node: node_id, id });
-    let message = format!("scheduled on {}", node.record.name);
-    d.event(
-        "sandbox.placed",
-        Subject::Sandbox(id),
-        None::<Reason>,
-        message,
-    );
+        ..instance.clone()
+    };
+    super::instance::send_order(d, &record);
+    super::instance::enter_state(d, record, format!("scheduled on {}", node.record.name));
     Ok(())
 }

@@ -4,7 +4,7 @@ use prism_types::{Millis, Reason, TimeMs};
 
 use super::draft::Draft;
 use crate::{
-    Change, Drain, JoinTokenRecord, NodeRecord, Phase, Reply, SandboxRecord, Subject, TokenRecord,
+    Change, Drain, InstanceRecord, JoinTokenRecord, NodeRecord, Phase, Reply, Subject, TokenRecord,
 };
 
 /// Moves budgets, lifetimes and drains, each by as much as `by` says for the latest time in its record.
@@ -27,22 +27,26 @@ fn move_limits(d: &mut Draft<'_>, by: impl Fn(TimeMs) -> i64) {
             record.started = record.started.map(|at| at.stepped(by));
         }
     }
-    for sandbox in state
-        .sandboxes
-        .values()
-        .filter(|s| s.due().is_some() || s.expires.is_some())
-    {
-        let by = by(sandbox.finished.unwrap_or(sandbox.created));
+    for instance in state.instances() {
+        let mut latest = instance.finished.unwrap_or(instance.created);
+        let mut has_timer = instance.due().is_some() || instance.expires.is_some();
+        if !instance.is_sandbox() {
+            // Controllers measure their waits from these times, so none may lie in the future.
+            latest = latest.max(instance.started.unwrap_or_default());
+            has_timer |= latest > now || instance.next_restart.is_some();
+        }
+        let by = by(latest);
         let moved = |at: TimeMs| at.stepped(by);
-        d.changes.extend((by != 0).then(|| {
-            Change::Sandbox(SandboxRecord {
-                created: moved(sandbox.created),
-                started: sandbox.started.map(moved),
-                finished: sandbox.finished.map(moved),
-                expires: sandbox.expires.map(moved),
-                ..sandbox.clone()
-            })
-        }));
+        if has_timer && by != 0 {
+            d.changes.push(Change::Instance(InstanceRecord {
+                created: moved(instance.created),
+                started: instance.started.map(moved),
+                finished: instance.finished.map(moved),
+                expires: instance.expires.map(moved),
+                next_restart: instance.next_restart.map(moved),
+                ..instance.clone()
+            }));
+        }
     }
     for node in state.nodes.values() {
         if let Some(drain) = node

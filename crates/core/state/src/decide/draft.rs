@@ -163,13 +163,13 @@ impl<'a> Draft<'a> {
         record.quota.room(&self.used(namespace)).lanes(each, most)
     }
 
-    /// Whether the quota of a namespace has room for one more sandbox's resources.
+    /// Whether the quota of a namespace has room for one more instance's resources.
     pub fn quota_holds(&self, namespace: &Name, need: &Resources) -> bool {
         let record = self.state.namespace(namespace);
         record.is_none_or(|r| r.quota.used_up(&self.used(namespace), need, 0).is_none())
     }
 
-    /// Notes a sandbox's resources as in use.
+    /// Notes an instance's resources as in use.
     pub fn use_resources(&mut self, namespace: &Name, more: &Resources) {
         let mut used = self.used(namespace);
         used.resources = used.resources.plus(more, 1);
@@ -223,6 +223,7 @@ impl<'a> Draft<'a> {
         }
         changes.extend(self.state.owner_changes(self.actor.as_ref(), &changes));
         changes.extend(super::remove::unused_files(self.state, &changes));
+        changes.extend(super::workload::unused_revisions(self.state, &changes));
         self.number_events(&mut changes);
         if self.meta != self.state.meta {
             changes.push(Change::Meta(self.meta));
@@ -288,14 +289,15 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
             known.or_else(|| added(id))
         }
         Subject::Sandbox(id) => {
-            let known = state.sandboxes.get(id).map(|s| s.spec.namespace.clone());
+            let known = state.instances.get(id).map(|s| s.spec.namespace.clone());
             known.or_else(|| {
                 changes.iter().find_map(|c| match c {
-                    Change::Sandbox(s) if s.id == *id => Some(s.spec.namespace.clone()),
+                    Change::Instance(s) if s.id == *id => Some(s.spec.namespace.clone()),
                     _ => None,
                 })
             })
         }
+        Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         Subject::Token(id) => {
             let added = || {

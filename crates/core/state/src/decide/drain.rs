@@ -4,7 +4,7 @@
 use prism_types::{Millis, NodeId, Reason, Rejection, TaskRef, TimeMs};
 
 use super::draft::Draft;
-use super::sandbox;
+use super::instance;
 use crate::{Action, Drain, Node, NodeRecord, Phase, Reply, Subject};
 
 pub(super) fn begin(
@@ -61,7 +61,7 @@ fn due(node: &Node) -> Option<TimeMs> {
 }
 
 fn is_empty(node: &Node) -> bool {
-    node.tasks == 0 && node.sandboxes.is_empty()
+    node.tasks == 0 && node.instances.is_empty()
 }
 
 /// Moves every draining node on whose time has come.
@@ -96,10 +96,10 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
         }
     }
     let message = format!(
-        "node {} reached its drain deadline; {} tasks will be rescheduled and {} sandboxes stopped",
+        "node {} reached its drain deadline; {} tasks will be rescheduled and {} stopped",
         node.record.name,
         tasks.len(),
-        node.sandboxes.len()
+        d.state.describe_instances(node)
     );
     go_on(d, node, Phase::Stopping, "node.drain_deadline", message);
     if !tasks.is_empty() {
@@ -111,10 +111,10 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
         });
     }
     let why = format!("its node {} was drained", node.record.name);
-    for id in &node.sandboxes {
-        let living = d.state.sandboxes.get(id);
+    for id in &node.instances {
+        let living = d.state.instances.get(id);
         if let Some(living) = living.filter(|s| s.state != prism_types::InstanceState::Stopping) {
-            sandbox::stop(d, living, Some(Reason::Cancelled), &why);
+            instance::stop(d, living, Some(Reason::Cancelled), &why);
         }
     }
 }

@@ -5,7 +5,7 @@ use prism_types::{LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use super::draft::Draft;
 use super::node;
-use crate::{Change, MemberRecord, MemberRole, Reply, SandboxRecord, State, Subject};
+use crate::{Change, InstanceRecord, MemberRecord, MemberRole, Reply, State, Subject};
 
 /// How long the node of a server that was taken out with work on it is still listed.
 const OF_REMOVED_SERVER: Millis = Millis(600_000);
@@ -34,8 +34,8 @@ impl State {
 
     /// Whether a node has the files of a sandbox that is to be started again.
     pub fn has_parked(&self, id: NodeId) -> bool {
-        let mut kept = self.sandboxes_kept(id).filter_map(|id| self.sandbox(id));
-        kept.any(SandboxRecord::is_parked)
+        let mut kept = self.instances_kept(id).filter_map(|id| self.sandbox(id));
+        kept.any(InstanceRecord::is_parked)
     }
 }
 

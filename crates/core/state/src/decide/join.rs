@@ -341,7 +341,7 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
         if d.state
             .nodes
             .get(&id)
-            .is_some_and(|node| node.tasks == 0 && node.sandboxes.is_empty())
+            .is_some_and(|node| node.tasks == 0 && node.instances.is_empty())
         {
             super::node::remove(d, id)?;
         }

@@ -15,6 +15,8 @@ mod finish_sweep;
 mod forget;
 mod gossip;
 mod group;
+mod instance;
+mod instance_report;
 mod job;
 mod job_draft;
 mod join;
@@ -25,6 +27,7 @@ mod objective;
 mod progress;
 mod recover;
 mod remove;
+mod replica;
 mod restore;
 mod rotation;
 mod sandbox;
@@ -37,6 +40,7 @@ mod task;
 mod tick;
 mod token;
 mod webhook;
+mod workload;
 
 use std::sync::Arc;
 
@@ -149,9 +153,20 @@ fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),
         Command::StopSandbox { id } => sandbox::park(d, *id),
         Command::StartSandbox { id } => sandbox::start(d, *id),
-        Command::SandboxReport { node, id, status } => Ok(sandbox::report(d, *node, *id, status)),
         Command::DeleteSandbox { id } => sandbox::delete(d, *id),
         Command::SetSandboxTimeout { id, until } => sandbox::set_timeout(d, *id, *until),
+        Command::InstanceReport { node, id, status } => {
+            Ok(instance_report::report(d, *node, *id, status))
+        }
+        Command::ApplyWorkload { id, spec } => workload::apply(d, *id, spec),
+        Command::DeleteWorkload { id } => workload::delete(d, *id),
+        Command::RemoveWorkload { id } => workload::remove(d, *id),
+        Command::CreateInstance { workload, slot } => replica::create(d, *workload, *slot),
+        Command::DeleteInstance {
+            id,
+            reason,
+            message,
+        } => replica::delete(d, *id, *reason, message),
         Command::CreateToken {
             id,
             name,

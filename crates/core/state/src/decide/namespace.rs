@@ -88,6 +88,13 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
             "the default namespace cannot be removed",
         ));
     }
+    if let Some(workload) = d.state.workloads().find(|w| w.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the workload {}; delete the workload first",
+            workload.name
+        );
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
     let used = d.state.usage(name);
     if used.jobs > 0 || used.sandboxes > 0 {
         return Err(Rejection::retryable(
@@ -113,8 +120,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
     }
     if let Some(kept) = d
         .state
-        .sandboxes
-        .values()
+        .sandboxes()
         .find(|s| s.is_kept() && s.spec.namespace == *name)
     {
         // So would these files.
@@ -167,7 +173,7 @@ pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection>
     }
     let state = d.state;
     let sandboxes = state.sandboxes().filter(|s| s.spec.namespace == *name);
-    sandboxes.for_each(|s| super::sandbox::forget(d, s));
+    sandboxes.for_each(|s| super::instance::forget(d, s));
     let hooks = state.webhooks().filter(|hook| hook.namespace == *name);
     d.changes
         .extend(hooks.map(|hook| Change::WebhookRemoved(name.clone(), hook.name.clone())));

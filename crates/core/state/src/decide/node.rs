@@ -115,10 +115,10 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
 fn with_promised_disk(d: &Draft<'_>, node: &Node, offered: Resources) -> Resources {
     let stopped = d
         .state
-        .sandboxes_kept(node.record.id)
-        .filter_map(|id| d.state.sandbox(id));
-    let promised = stopped.fold(d.reserved(node).disk.0, |sum, sandbox| {
-        sum.saturating_add(sandbox.spec.resources.disk.0)
+        .instances_kept(node.record.id)
+        .filter_map(|id| d.state.instance(id));
+    let promised = stopped.fold(d.reserved(node).disk.0, |sum, instance| {
+        sum.saturating_add(instance.spec.resources.disk.0)
     });
     let at_most = offered
         .disk
@@ -149,19 +149,19 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
             }
         }
     }
-    for id in node.sandboxes.iter().rev() {
-        let Some(sandbox) = d.state.sandboxes.get(id) else {
+    for id in node.instances.iter().rev() {
+        let Some(instance) = d.state.instances.get(id) else {
             continue;
         };
         let reserved = d.reserved(node);
         if reserved.fits(&capacity) {
             return;
         }
-        d.set_reserved(node, reserved.minus(&sandbox.spec.reserves(), 1));
+        d.set_reserved(node, reserved.minus(&instance.spec.reserves(), 1));
         let why = "its node's capacity was reduced".to_owned();
-        super::sandbox::end(
+        super::instance::end(
             d,
-            sandbox,
+            instance,
             InstanceState::Failed,
             Some(Reason::NoPlacement),
             why,
@@ -199,9 +199,9 @@ pub(super) fn set_state(
             "node.offline",
             Some(Reason::Lost),
             format!(
-                "node {name} is offline; {} tasks will be rescheduled and {} sandboxes are lost",
+                "node {name} is offline; {} tasks will be rescheduled and {} are lost",
                 node.tasks,
-                node.sandboxes.len()
+                d.state.describe_instances(node)
             ),
         ),
     };
@@ -228,16 +228,16 @@ pub(super) fn lose(d: &mut Draft<'_>, node: &Node) {
             give_back(d, *id, index, GiveBack::Lost);
         }
     }
-    for id in &node.sandboxes {
-        let Some(sandbox) = d.state.sandboxes.get(id) else {
+    for id in &node.instances {
+        let Some(instance) = d.state.instances.get(id) else {
             continue;
         };
-        let (state, reason) = match sandbox.state {
-            InstanceState::Stopping => (InstanceState::Stopped, sandbox.reason),
+        let (state, reason) = match instance.state {
+            InstanceState::Stopping => (InstanceState::Stopped, instance.reason),
             _ => (InstanceState::Failed, Some(Reason::Lost)),
         };
         let why = format!("its node {} is offline", node.record.name);
-        super::sandbox::end(d, sandbox, state, reason, why);
+        super::instance::end(d, instance, state, reason, why);
     }
 }
 
@@ -269,19 +269,20 @@ pub(super) fn cordon(d: &mut Draft<'_>, id: NodeId, on: bool) -> Result<Reply, R
 
 pub(super) fn remove(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let node = d.known_node(id)?;
-    let busy = node.tasks > 0 || !node.sandboxes.is_empty();
+    let busy = node.tasks > 0 || !node.instances.is_empty();
     if busy {
         return Err(Rejection::retryable(
             Reason::WrongState,
             format!(
-                "node {0} has {1} tasks and {2} sandboxes; drain it first: prismctl node drain {0}",
+                "node {0} has {1} tasks and {2}; drain it first: prismctl node drain {0}",
                 node.record.name,
                 node.tasks,
-                node.sandboxes.len()
+                d.state.describe_instances(node)
             ),
         ));
     }
     super::sandbox::leave_with(d, &node.record)?;
+    super::replica::release_files(d, id);
     super::job::leave_with(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);

@@ -27,12 +27,14 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "removed/",
     "results/",
     "retention",
+    "revisions/",
     "sandboxes/",
     "secrets/",
     "specs/",
     "sweeps/",
     "tasks/",
     "webhooks/",
+    "workloads/",
 ];
 
 /// Those of them that are unknown in a cluster that has nothing in it: what a restore that broke off leaves begins so.
@@ -41,10 +43,12 @@ pub const RESTORED_FIRST: &[&str] = &[
     "jobs/",
     "lanes/",
     "results/",
+    "revisions/",
     "sandboxes/",
     "specs/",
     "sweeps/",
     "tasks/",
+    "workloads/",
 ];
 
 /// Where a backup comes from.
@@ -91,11 +95,13 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     let job = state.jobs.values().next();
     let job = job.map(|j| j.spec.name.to_string());
     name(state.jobs.len(), "job", job);
-    let sandbox = state.sandboxes.values().next().map(|s| {
+    let sandbox = state.sandboxes().next().map(|s| {
         let name = s.spec.name.as_ref().map(ToString::to_string);
         name.unwrap_or_else(|| s.id.to_string())
     });
-    name(state.sandboxes.len(), "sandbox", sandbox);
+    name(state.index.instances.sandbox_count, "sandbox", sandbox);
+    let workload = state.workloads().next().map(|w| w.name.to_string());
+    name(state.workloads.len(), "workload", workload);
     let made = state.namespaces.0.values();
     let made = made.filter(|n| **n != crate::NamespaceRecord::untouched(n.name.clone()));
     let made: Vec<_> = made.collect();
@@ -198,23 +204,23 @@ impl Work {
         for node in nodes {
             let mut draft = Draft::new(&self.state, self.now);
             self.retried += node.tasks;
-            for id in &node.sandboxes {
-                let Some(sandbox) = self.state.sandboxes.get(id) else {
+            for id in &node.instances {
+                let Some(instance) = self.state.instances.get(id) else {
                     continue;
                 };
-                self.ended += 1;
+                self.ended += u32::from(instance.is_sandbox());
                 let why = format!(
                     "it was running on node {} of cluster {} when the restored backup was taken",
                     node.record.name, of.cluster
                 );
-                let (state, reason) = match sandbox.state {
-                    InstanceState::Stopping => (InstanceState::Stopped, sandbox.reason),
+                let (state, reason) = match instance.state {
+                    InstanceState::Stopping => (InstanceState::Stopped, instance.reason),
                     _ => (InstanceState::Failed, Some(Reason::Lost)),
                 };
-                super::sandbox::end(&mut draft, sandbox, state, reason, why);
+                super::instance::end(&mut draft, instance, state, reason, why);
             }
             let without = Node {
-                sandboxes: std::collections::BTreeSet::new(),
+                instances: std::collections::BTreeSet::new(),
                 ..node.clone()
             };
             lose(&mut draft, &without);
@@ -230,7 +236,9 @@ impl Work {
             matches!(reply, Reply::Ok | Reply::Retried { .. })
                 || matches!(
                     reply,
-                    Reply::JobCreated { .. } | Reply::SandboxCreated { .. }
+                    Reply::JobCreated { .. }
+                        | Reply::SandboxCreated { .. }
+                        | Reply::WorkloadApplied { .. }
                 )
         };
         let forgotten = self.state.keys.iter();

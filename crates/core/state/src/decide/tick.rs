@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{Reason, TaskState};
 
 use super::draft::Draft;
-use super::{drain, finish_sweep, sandbox};
+use super::{drain, finish_sweep, instance};
 use crate::{Change, RemovedKind, RemovedRecord, Reply};
 
 /// Most timers of one kind that one tick handles.
@@ -27,14 +27,11 @@ pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
             job.set(*task, cell.queued());
         }
     }
-    let timers = index.sandbox_timer.iter();
+    let timers = index.instances.timers.iter();
     for (_, id) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
-        match d.state.sandboxes.get(id) {
+        match d.state.instances.get(id) {
             Some(dead) if dead.state.is_final() => {
-                if !dead.is_deleted() {
-                    sandbox::discard(d, dead);
-                }
-                sandbox::forget(d, dead);
+                instance::forget(d, dead);
                 if dead.is_kept() {
                     d.changes.push(Change::Removed(RemovedRecord {
                         id: id.0,
@@ -47,7 +44,7 @@ pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
                     }));
                 }
             }
-            Some(alive) => sandbox::stop(d, alive, Some(Reason::Expired), "its lifetime expired"),
+            Some(alive) => instance::stop(d, alive, Some(Reason::Expired), "its lifetime expired"),
             None => {}
         }
     }

@@ -69,7 +69,7 @@ pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
     )
 }
 
-/// The same for a sandbox.
+/// The same for a sandbox or workload.
 pub(super) fn may_attach(d: &Draft<'_>, attached: &Attachments) -> Result<(), Rejection> {
     needs_plain(d, reaches_node(IsolationSpec::Sandbox, &[], attached))
 }

@@ -1,9 +1,12 @@
 //! Test fixture with a state, an in-memory store and shorthand for commands.
 #![allow(
     dead_code,
+    unused_imports,
     clippy::unwrap_used,
     reason = "a kit for tests, of which each file uses a part"
 )]
+
+mod instances;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +17,8 @@ use prism_spec::{
 };
 use prism_state::*;
 use prism_types::*;
+
+pub use instances::*;
 
 /// A state with its store.
 #[derive(Default)]
@@ -84,7 +89,7 @@ impl World {
         };
         let reply = self.ok(Command::Assign(Plan {
             placements: vec![placement],
-            sandboxes: Vec::new(),
+            instances: Vec::new(),
             ..Plan::default()
         }));
         match reply {

@@ -1,0 +1,70 @@
+//! Tests that instances go only to nodes that can run them, and do not block each other.
+
+use std::sync::Arc;
+
+use prism_scheduler::*;
+use prism_spec::{InstanceSpec, KindSpec};
+use prism_state::*;
+use prism_types::*;
+
+use crate::common::*;
+use crate::rounds::*;
+
+fn pending(w: &mut World, n: u32, spec: InstanceSpec) -> InstanceId {
+    w.ok(apply_workload(n, 1, spec));
+    w.add_instance(n, 0)
+}
+
+fn placed(w: &mut World) -> Vec<InstanceId> {
+    let (_, plan) = round(w, &views(1, 0));
+    plan.instances.iter().map(|(id, _)| *id).collect()
+}
+
+fn unknown_kind() -> InstanceSpec {
+    InstanceSpec {
+        kind: KindSpec::Custom(prism_spec::CustomSpec {
+            kind: "other".into(),
+            config: Default::default(),
+        }),
+        ..process_spec("server")
+    }
+}
+
+#[test]
+fn a_missing_driver_is_explained() {
+    let mut w = World::for_workloads();
+    let id = pending(&mut w, 1, unknown_kind());
+    let why = explain_instance(&w.state, &views(1, 0), &Config::default(), w.instance(id));
+    assert!(
+        why.sentence
+            .ends_with("n0 has no driver for the kind other"),
+        "{why:?}"
+    );
+}
+
+#[test]
+fn a_missing_kind_or_device_does_not_block_an_instance_of_the_same_size() {
+    let mut with_device = process_spec("server");
+    with_device.attached.devices.push(name("kvm"));
+    for misfit in [unknown_kind(), with_device] {
+        let mut w = World::for_workloads();
+        pending(&mut w, 1, misfit);
+        let fitting = pending(&mut w, 2, process_spec("server"));
+        assert_eq!(placed(&mut w), [fitting]);
+    }
+}
+
+#[test]
+fn many_oversized_workloads_block_neither_sandboxes_nor_other_workloads() {
+    let mut w = World::for_workloads();
+    for n in 1..=40 {
+        let mut spec = process_spec("server");
+        // Each is smaller than the last, so no earlier failure rules it out.
+        spec.resources.memory = Bytes::mib(10_000 - u64::from(n));
+        pending(&mut w, n, spec);
+    }
+    let fitting = pending(&mut w, 41, process_spec("server"));
+    let (id, spec) = (sandbox_id(1), Arc::new(sandbox_spec(None)));
+    w.ok(Command::CreateSandbox { id, spec });
+    assert_eq!(placed(&mut w), [id, fitting]);
+}

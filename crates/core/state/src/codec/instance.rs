@@ -1,0 +1,60 @@
+//! The stored form of an instance. A workload instance omits its spec, which its revision holds.
+
+use std::sync::Arc;
+
+use prism_spec::InstanceSpec;
+
+use super::{Corrupt, DataFormat, corrupt, legacy_sandbox};
+use crate::{InstanceRecord, State, key};
+
+pub(crate) type StoredInstance = InstanceRecord<Option<Arc<InstanceSpec>>>;
+
+pub(super) fn encode(record: &InstanceRecord, format: DataFormat) -> Vec<u8> {
+    if format == DataFormat::Legacy
+        && let Some(bytes) = legacy_sandbox::encode(record)
+    {
+        return bytes;
+    }
+    let spec = record.is_sandbox().then(|| Arc::clone(&record.spec));
+    super::format::encode_named(&with_spec(record.clone(), spec))
+}
+
+pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt> {
+    super::decode(key, value, legacy_sandbox::decode)
+}
+
+/// Completes a stored instance from a state that already holds all revisions.
+pub(crate) fn resolve(stored: StoredInstance, state: &State) -> Result<InstanceRecord, Corrupt> {
+    let spec = match stored.parent.revision_key() {
+        Some(revision) => state.revisions.get(&revision).cloned(),
+        None => stored.spec.clone(),
+    };
+    match spec {
+        Some(spec) => Ok(with_spec(stored, spec)),
+        None => Err(corrupt(
+            key::instance(stored.id).as_bytes(),
+            "its spec is missing",
+        )),
+    }
+}
+
+fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord<New> {
+    InstanceRecord {
+        id: record.id,
+        parent: record.parent,
+        spec,
+        desired: record.desired,
+        generation: record.generation,
+        state: record.state,
+        node: record.node,
+        created: record.created,
+        started: record.started,
+        finished: record.finished,
+        expires: record.expires,
+        reason: record.reason,
+        message: record.message,
+        restarts: record.restarts,
+        health: record.health,
+        next_restart: record.next_restart,
+    }
+}

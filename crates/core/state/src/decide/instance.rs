@@ -1,0 +1,183 @@
+//! State transitions that sandboxes and workload instances share.
+//!
+//! ```text
+//! PENDING -> STARTING -> RUNNING -> STOPPING -> STOPPED
+//!    |           |          |----------------> FAILED (died, lost, could not start)
+//!    +-> STOPPED (deleted or expired before it was placed)
+//! RUNNING -> STARTING (in backoff before a restart)
+//! STOPPED or FAILED -> STARTING (a sandbox whose files were kept)
+//! ```
+
+use std::sync::Arc;
+
+use prism_spec::InstanceSpec;
+use prism_types::{DesiredState, Health, InstanceId, InstanceState, Reason};
+
+use super::draft::Draft;
+use crate::{Action, Change, DataFormat, InstanceRecord, Parent, Subject};
+
+/// Adds a pending instance.
+pub(super) fn create(
+    d: &mut Draft<'_>,
+    id: InstanceId,
+    parent: Parent,
+    spec: Arc<InstanceSpec>,
+) -> InstanceRecord {
+    let lifetime = spec.timeout.filter(|_| parent == Parent::Sandbox);
+    let record = InstanceRecord {
+        id,
+        parent,
+        spec,
+        desired: DesiredState::Running,
+        generation: next_generation(d, 0),
+        state: InstanceState::Pending,
+        node: None,
+        created: d.now,
+        started: None,
+        finished: None,
+        expires: lifetime.map(|length| d.now.after(length)),
+        reason: None,
+        message: String::new(),
+        restarts: 0,
+        health: Health::Unchecked,
+        next_restart: None,
+    };
+    enter_state(d, record.clone(), "accepted".to_owned());
+    record
+}
+
+/// The legacy format cannot store a generation.
+fn next_generation(d: &Draft<'_>, current: u64) -> u64 {
+    match d.meta.data_format {
+        DataFormat::Legacy => 0,
+        DataFormat::Named => current + 1,
+    }
+}
+
+/// A copy of the record with a new desired state and the next generation.
+pub(super) fn with_desired(
+    d: &Draft<'_>,
+    instance: &InstanceRecord,
+    desired: DesiredState,
+) -> InstanceRecord {
+    InstanceRecord {
+        desired,
+        generation: next_generation(d, instance.generation),
+        ..instance.clone()
+    }
+}
+
+/// Stores a record whose state has changed, and emits the event for that state.
+pub(super) fn enter_state(d: &mut Draft<'_>, record: InstanceRecord, message: String) {
+    let (of_sandbox, of_workload) = match record.state {
+        InstanceState::Pending => ("sandbox.created", "instance.created"),
+        InstanceState::Starting => ("sandbox.placed", "instance.placed"),
+        InstanceState::Running => ("sandbox.running", "instance.running"),
+        InstanceState::Stopping => ("sandbox.stopping", "instance.stopping"),
+        InstanceState::Stopped => ("sandbox.stopped", "instance.stopped"),
+        InstanceState::Failed => ("sandbox.failed", "instance.failed"),
+    };
+    let kind = match record.is_sandbox() {
+        true => of_sandbox,
+        false => of_workload,
+    };
+    emit(d, &record, kind, message);
+    d.changes.push(Change::Instance(record));
+}
+
+/// Emits an event about the instance's parent, with the instance's reason.
+pub(super) fn emit(d: &mut Draft<'_>, instance: &InstanceRecord, kind: &str, message: String) {
+    let (subject, message) = match instance.parent {
+        Parent::Sandbox => (Subject::Sandbox(instance.id), message),
+        Parent::Workload { id, slot, revision } => (
+            Subject::Workload(id),
+            format!(
+                "instance {} (slot {slot}, revision {revision}): {message}",
+                instance.id
+            ),
+        ),
+    };
+    d.event(kind, subject, instance.reason, message);
+}
+
+/// Sends the desired state to the instance's node. For a removed record, that is `Deleted`.
+pub(super) fn send_order(d: &mut Draft<'_>, instance: &InstanceRecord) {
+    let id = instance.id;
+    d.actions
+        .extend(instance.node.map(|node| Action::ApplyInstance { node, id }));
+}
+
+/// Begins to stop an active instance and keeps its files.
+pub(super) fn stop(
+    d: &mut Draft<'_>,
+    instance: &InstanceRecord,
+    reason: Option<Reason>,
+    why: &str,
+) {
+    let record = with_desired(d, instance, DesiredState::Stopped);
+    begin_stop(d, record, reason, why);
+}
+
+/// Begins to stop an active instance and removes its files.
+pub(super) fn delete(
+    d: &mut Draft<'_>,
+    instance: &InstanceRecord,
+    reason: Option<Reason>,
+    why: &str,
+) {
+    let record = with_desired(d, instance, DesiredState::Deleted);
+    begin_stop(d, record, reason, why);
+}
+
+fn begin_stop(d: &mut Draft<'_>, mut record: InstanceRecord, reason: Option<Reason>, why: &str) {
+    record.message = why.to_owned();
+    if record.node.is_none() {
+        return end(d, &record, InstanceState::Stopped, reason, why.to_owned());
+    }
+    record.state = InstanceState::Stopping;
+    record.reason = reason;
+    record.next_restart = None;
+    if record.is_deleted() || reason == Some(Reason::Expired) {
+        record.expires = None;
+    }
+    send_order(d, &record);
+    enter_state(d, record, why.to_owned());
+}
+
+/// Moves an instance to a final state. A deleted instance keeps the message of its deletion.
+pub(super) fn end(
+    d: &mut Draft<'_>,
+    instance: &InstanceRecord,
+    state: InstanceState,
+    reason: Option<Reason>,
+    message: String,
+) {
+    // A finished sandbox stays stopped until its user starts it. The legacy format assumes this.
+    let mut record = match instance.is_sandbox() && instance.desired == DesiredState::Running {
+        true => with_desired(d, instance, DesiredState::Stopped),
+        false => instance.clone(),
+    };
+    record.state = state;
+    record.reason = reason;
+    record.started = instance.started.or(instance.finished);
+    record.finished = Some(d.now);
+    record.next_restart = None;
+    if !instance.is_deleted() {
+        record.message.clone_from(&message);
+    }
+    enter_state(d, record, message);
+    if instance.is_sandbox() && instance.is_deleted() {
+        super::sandbox::emit_deleted(d, instance.id);
+    }
+}
+
+/// Removes the record of a finished instance, and its files and logs on its node.
+pub(super) fn forget(d: &mut Draft<'_>, instance: &InstanceRecord) {
+    if !instance.is_deleted() {
+        send_order(d, instance);
+    }
+    let id = instance.id.0;
+    d.actions
+        .extend(instance.node.map(|node| Action::RemoveLogs { node, id }));
+    d.changes.push(Change::InstanceRemoved(instance.id));
+}

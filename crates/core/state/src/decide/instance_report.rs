@@ -1,0 +1,175 @@
+//! Applies the status that a worker reports for an instance.
+
+use prism_types::{
+    ExitStatus, Health, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId, Reason,
+    RunReport, StopCause, TimeMs, exit_text, signal_text,
+};
+
+use super::draft::Draft;
+use super::instance::{emit, end, enter_state};
+use crate::{Change, InstanceRecord, Reply};
+
+/// Maximum number of characters kept of a worker's explanation.
+const DETAIL_MAX: usize = 300;
+
+pub(super) fn report(
+    d: &mut Draft<'_>,
+    node: NodeId,
+    id: InstanceId,
+    status: &InstanceStatus,
+) -> Reply {
+    let changes_before = d.changes.len();
+    if let Some(instance) = d.state.instance(id)
+        && instance.node == Some(node)
+        && !instance.state.is_final()
+        && (status.generation == 0 || status.generation >= instance.generation)
+    {
+        apply_status(d, instance, status);
+    }
+    let accepted = d.changes.len() > changes_before;
+    Reply::Recorded {
+        accepted: u32::from(accepted),
+        duplicates: u32::from(!accepted),
+    }
+}
+
+fn apply_status(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+    if old.state == InstanceState::Stopping {
+        if status.phase.is_final() {
+            end(
+                d,
+                old,
+                InstanceState::Stopped,
+                old.reason,
+                old.message.clone(),
+            );
+        }
+    } else if old.is_sandbox() {
+        apply_to_sandbox(d, old, &status.phase);
+    } else {
+        apply_to_replica(d, old, status);
+    }
+}
+
+/// A sandbox has no restarts and no health check.
+fn apply_to_sandbox(d: &mut Draft<'_>, old: &InstanceRecord, phase: &InstancePhase) {
+    match phase {
+        InstancePhase::Running { since } if old.state == InstanceState::Starting => {
+            begin_run(d, old.clone(), *since);
+        }
+        InstancePhase::Running { .. } | InstancePhase::Backoff { .. } => {}
+        InstancePhase::Exited(report) => exit(d, old, report, sandbox_exit_message(report)),
+        InstancePhase::Gone => lose(d, old, "the sandbox is no longer running on its node"),
+    }
+}
+
+fn apply_to_replica(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+    let mut new = InstanceRecord {
+        restarts: status.restarts,
+        health: status.health,
+        reason: None,
+        message: String::new(),
+        ..old.clone()
+    };
+    let restarted = new.restarts != old.restarts;
+    let failing = || with_detail("health check failed".to_owned(), &status.health_detail);
+    if new.health == Health::Unhealthy && old.health != Health::Unhealthy {
+        emit(d, &new, "instance.unhealthy", failing());
+    }
+    match &status.phase {
+        InstancePhase::Running { since } => {
+            if !status.health_detail.is_empty() {
+                new.message = failing();
+            }
+            if restarted || old.state != InstanceState::Running {
+                begin_run(d, new.clone(), *since);
+            } else if new != *old {
+                d.changes.push(Change::Instance(new.clone()));
+            }
+            if new.health == Health::Healthy && (restarted || old.health != Health::Healthy) {
+                emit(
+                    d,
+                    &new,
+                    "instance.healthy",
+                    "health check passed".to_owned(),
+                );
+            }
+        }
+        InstancePhase::Backoff { last, retry_at } => {
+            new.state = InstanceState::Starting;
+            new.next_restart = Some(*retry_at);
+            new.reason = last.failure();
+            new.message = replica_exit_message(last, new.health);
+            if restarted || old.next_restart.is_none() {
+                let message = format!("{}; restart {} is scheduled", new.message, new.restarts);
+                emit(d, &new, "instance.restarting", message);
+            }
+            if new != *old {
+                d.changes.push(Change::Instance(new));
+            }
+        }
+        InstancePhase::Exited(report) => {
+            // A short run can exit before it is reported as running.
+            if report.cause != StopCause::StartFailed {
+                new.started = Some(report.started);
+            }
+            exit(d, &new, report, replica_exit_message(report, new.health));
+        }
+        InstancePhase::Gone => lose(d, old, "no longer running on its node"),
+    }
+}
+
+fn begin_run(d: &mut Draft<'_>, mut record: InstanceRecord, since: TimeMs) {
+    record.state = InstanceState::Running;
+    record.started = Some(since);
+    record.finished = None;
+    record.next_restart = None;
+    enter_state(d, record, "runs".to_owned());
+}
+
+fn exit(d: &mut Draft<'_>, instance: &InstanceRecord, report: &RunReport, message: String) {
+    let reason = report.failure();
+    let state = match reason {
+        None | Some(Reason::Cancelled) => InstanceState::Stopped,
+        Some(_) => InstanceState::Failed,
+    };
+    end(d, instance, state, reason, message);
+}
+
+fn lose(d: &mut Draft<'_>, instance: &InstanceRecord, why: &str) {
+    let reason = Some(Reason::Lost);
+    end(d, instance, InstanceState::Failed, reason, why.to_owned());
+}
+
+fn sandbox_exit_message(report: &RunReport) -> String {
+    match report.failure() {
+        None => "the sandbox exited".to_owned(),
+        Some(Reason::Cancelled) => "all work on its node was stopped".to_owned(),
+        Some(reason) => with_detail(format!("the sandbox failed: {reason}"), &report.detail),
+    }
+}
+
+fn replica_exit_message(report: &RunReport, health: Health) -> String {
+    let summary = match (report.failure(), report.exit) {
+        (None, _) => "exited with code 0".to_owned(),
+        (Some(Reason::ExitCode), ExitStatus::Code(code)) => {
+            format!("exited with code {}", exit_text(code))
+        }
+        (Some(Reason::Signal), ExitStatus::Signal(signal)) => {
+            format!("killed by {}", signal_text(signal))
+        }
+        (Some(Reason::Timeout), _) if health == Health::Unhealthy => "stopped".to_owned(),
+        (Some(Reason::Cancelled), _) => "stopped by its node".to_owned(),
+        (Some(Reason::StartFailed), _) => "could not start".to_owned(),
+        (Some(reason), _) => format!("failed: {reason}"),
+    };
+    with_detail(summary, &report.detail)
+}
+
+fn with_detail(mut summary: String, detail: &str) -> String {
+    if !detail.is_empty() {
+        summary.push_str(": ");
+        summary.extend(detail.chars().take(DETAIL_MAX));
+    }
+    summary
+}

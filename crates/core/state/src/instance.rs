@@ -1,0 +1,147 @@
+//! The instance record, and the rules for how long a finished instance and its files are kept.
+
+use std::sync::Arc;
+
+use prism_spec::InstanceSpec;
+use prism_types::{
+    Bytes, DesiredState, Health, InstanceId, InstanceState, Millis, NodeId, Reason, TimeMs,
+    WorkloadId,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::workload::RevisionKey;
+
+/// Limits the records of sandboxes and, separately, those of workload instances.
+pub const INSTANCES_MAX: usize = 100_000;
+
+/// How long a record is kept after deletion, and a sandbox's files after its lifetime.
+const RETENTION: Millis = Millis(3_600_000);
+
+/// The resource that an instance belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Parent {
+    /// The instance is a sandbox, which its user manages directly.
+    Sandbox,
+    /// The instance is a replica of a workload.
+    Workload {
+        /// The workload.
+        id: WorkloadId,
+        /// The replica number, from 0. A replacement takes the same slot.
+        slot: u32,
+        /// The revision that the instance runs.
+        revision: u64,
+    },
+}
+
+impl Parent {
+    /// The workload, if the parent is one.
+    pub fn workload(self) -> Option<WorkloadId> {
+        self.revision_key().map(|(id, _)| id)
+    }
+
+    pub(crate) fn revision_key(self) -> Option<RevisionKey> {
+        match self {
+            Self::Sandbox => None,
+            Self::Workload { id, revision, .. } => Some((id, revision)),
+        }
+    }
+}
+
+/// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
+    /// The instance.
+    pub id: InstanceId,
+    /// The resource that the instance belongs to.
+    pub parent: Parent,
+    /// What to run. All instances of a workload revision share it.
+    pub spec: Spec,
+    /// The state to reach. It stays `Running` for a workload instance that exits or is lost.
+    pub desired: DesiredState,
+    /// Raised with each change of `desired`. Always 0 in the legacy data format.
+    pub generation: u64,
+    /// The last known state.
+    pub state: InstanceState,
+    /// The node that the instance is or was scheduled on.
+    pub node: Option<NodeId>,
+    /// Creation time.
+    pub created: TimeMs,
+    /// Start time of the latest run.
+    pub started: Option<TimeMs>,
+    /// When the instance finished, or when it was deleted after that.
+    pub finished: Option<TimeMs>,
+    /// End of a sandbox's lifetime.
+    pub expires: Option<TimeMs>,
+    /// Why the instance is stopping, finished or in backoff.
+    pub reason: Option<Reason>,
+    /// The reason in words, or why the health check is failing.
+    pub message: String,
+    /// Restarts by the worker, including one that waits in backoff.
+    pub restarts: u32,
+    /// Health of the latest run.
+    pub health: Health,
+    /// When the worker starts the next run. Set only in backoff, when `state` is `Starting`.
+    pub next_restart: Option<TimeMs>,
+}
+
+impl InstanceRecord {
+    /// Whether the instance is a sandbox.
+    pub fn is_sandbox(&self) -> bool {
+        self.parent == Parent::Sandbox
+    }
+
+    /// Whether the instance was deleted. It may still be stopping.
+    pub fn is_deleted(&self) -> bool {
+        self.desired == DesiredState::Deleted
+    }
+
+    /// Whether the instance should run, is running, and passes its health check if it has one.
+    pub fn is_ready(&self) -> bool {
+        self.desired == DesiredState::Running
+            && self.state == InstanceState::Running
+            && self.health.is_ready()
+    }
+
+    /// Whether the instance has finished and its node keeps its files.
+    pub fn is_kept(&self) -> bool {
+        self.state.is_final() && self.node.is_some() && self.started.is_some() && !self.is_deleted()
+    }
+
+    /// The disk quota that the instance uses while it is not running.
+    pub(crate) fn kept_disk(&self) -> Bytes {
+        Bytes(self.spec.resources.disk.0 * u64::from(self.is_kept()))
+    }
+
+    /// Whether this is a sandbox that its user stopped in order to start it again.
+    pub fn is_parked(&self) -> bool {
+        self.is_sandbox()
+            && self.reason.is_none()
+            && (self.is_kept() || self.state == InstanceState::Stopping)
+    }
+
+    /// Whether the instance counts against its namespace's quota of sandboxes.
+    pub(crate) fn counts_as_sandbox(&self) -> bool {
+        self.is_sandbox() && (!self.state.is_final() || self.is_parked())
+    }
+
+    /// Unless it is parked, a sandbox releases its name as soon as it begins to stop.
+    pub(crate) fn holds_name(&self) -> bool {
+        self.is_parked() || self.counts_as_sandbox() && self.state != InstanceState::Stopping
+    }
+
+    /// When the instance expires or, if it has finished, when its record is removed.
+    pub fn due(&self) -> Option<TimeMs> {
+        let finished = self.finished.unwrap_or(self.created);
+        match self.state {
+            InstanceState::Stopping => None,
+            state if !state.is_final() => self.expires,
+            // Without this record, the controller would fill the slot again.
+            _ if !self.is_sandbox() && !self.is_deleted() => None,
+            _ if self.is_kept() && self.reason != Some(Reason::Expired) => {
+                self.expires.map(|at| at.max(finished).after(RETENTION))
+            }
+            _ => Some(finished.after(RETENTION)),
+        }
+    }
+}

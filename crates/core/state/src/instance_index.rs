@@ -1,0 +1,128 @@
+//! Applies instance changes to the indexes, node reservations and namespace usage.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::{InstanceId, Name, NodeId, TimeMs};
+
+use crate::apply::remove_from;
+use crate::workload::RevisionKey;
+use crate::{InstanceRecord, State};
+
+/// Lookup tables that are derived from the instance records.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct InstanceIndex {
+    /// The number of records that are sandboxes.
+    pub sandbox_count: usize,
+    /// Sandboxes that hold their name, by name and then by namespace.
+    pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, InstanceId>>,
+    pub by_revision: BTreeMap<RevisionKey, BTreeSet<InstanceId>>,
+    /// Unscheduled instances by revision. Sandboxes have none, so they sort first.
+    pub pending: BTreeMap<Option<RevisionKey>, BTreeSet<InstanceId>>,
+    /// Instances by [`InstanceRecord::due`].
+    pub timers: BTreeSet<(TimeMs, InstanceId)>,
+    /// The timers of workload instances that are deleted and finished.
+    pub retired: BTreeSet<(TimeMs, InstanceId)>,
+    pub kept: BTreeSet<(NodeId, InstanceId)>,
+    pub deleted: BTreeSet<(NodeId, InstanceId)>,
+}
+
+impl InstanceIndex {
+    fn insert(&mut self, record: &InstanceRecord) {
+        let id = record.id;
+        let timer = record.due().map(|at| (at, id));
+        self.timers.extend(timer);
+        match record.parent.revision_key() {
+            Some(revision) => {
+                self.by_revision.entry(revision).or_default().insert(id);
+                self.retired
+                    .extend(timer.filter(|_| record.state.is_final()));
+            }
+            None => self.sandbox_count += 1,
+        }
+        let on_node = record.node.map(|node| (node, id));
+        self.kept.extend(on_node.filter(|_| record.is_kept()));
+        self.deleted.extend(on_node.filter(|_| record.is_deleted()));
+        if let Some(name) = record.spec.name.as_ref().filter(|_| record.holds_name()) {
+            let named = self.sandbox_by_name.entry(name.clone()).or_default();
+            named.insert(record.spec.namespace.clone(), id);
+        }
+    }
+
+    fn remove(&mut self, record: &InstanceRecord) {
+        let (id, revision) = (record.id, record.parent.revision_key());
+        if let Some(at) = record.due() {
+            self.timers.remove(&(at, id));
+            self.retired.remove(&(at, id));
+        }
+        match revision {
+            Some(revision) => remove_from(&mut self.by_revision, &revision, &id),
+            None => self.sandbox_count -= 1,
+        }
+        remove_from(&mut self.pending, &revision, &id);
+        if let Some(node) = record.node {
+            self.kept.remove(&(node, id));
+            self.deleted.remove(&(node, id));
+        }
+        if let Some(name) = &record.spec.name
+            && let Some(named) = self.sandbox_by_name.get_mut(name)
+            && named.get(&record.spec.namespace) == Some(&id)
+        {
+            named.remove(&record.spec.namespace);
+            if named.is_empty() {
+                self.sandbox_by_name.remove(name);
+            }
+        }
+    }
+}
+
+impl State {
+    #[inline(never)]
+    pub(crate) fn put_instance(&mut self, record: &InstanceRecord) {
+        let (id, spec) = (record.id, &record.spec);
+        self.take_instance(id);
+        self.index.instances.insert(record);
+        let mut placed = 0;
+        if !record.state.is_final() {
+            match record.node.and_then(|n| self.nodes.get_mut(&n)) {
+                Some(node) => {
+                    node.instances.insert(id);
+                    node.reserved = node.reserved.plus(&spec.reserves(), 1);
+                    placed = 1;
+                }
+                None => {
+                    let pending = &mut self.index.instances.pending;
+                    pending
+                        .entry(record.parent.revision_key())
+                        .or_default()
+                        .insert(id);
+                }
+            }
+        }
+        self.index.used(&spec.namespace, |usage| {
+            usage.sandboxes += u32::from(record.counts_as_sandbox());
+            usage.resources = usage.resources.plus(&spec.resources, placed);
+            usage.resources.disk.0 += record.kept_disk().0;
+        });
+        self.instances.insert(id, record.clone());
+    }
+
+    #[inline(never)]
+    pub(crate) fn take_instance(&mut self, id: InstanceId) {
+        let Some(old) = self.instances.remove(&id) else {
+            return;
+        };
+        self.index.instances.remove(&old);
+        let mut placed = 0;
+        if let Some(node) = old.node.and_then(|n| self.nodes.get_mut(&n))
+            && node.instances.remove(&id)
+        {
+            node.reserved = node.reserved.minus(&old.spec.reserves(), 1);
+            placed = 1;
+        }
+        self.index.used(&old.spec.namespace, |usage| {
+            usage.sandboxes -= u32::from(old.counts_as_sandbox());
+            usage.resources = usage.resources.minus(&old.spec.resources, placed);
+            usage.resources.disk.0 -= old.kept_disk().0;
+        });
+    }
+}

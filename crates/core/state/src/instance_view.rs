@@ -1,0 +1,91 @@
+//! Read-only queries on instances and sandboxes.
+
+use std::collections::BTreeSet;
+
+use prism_types::{InstanceId, NodeId, WorkloadId};
+
+use crate::{InstanceRecord, Node, State};
+
+impl State {
+    /// An instance by id.
+    pub fn instance(&self, id: InstanceId) -> Option<&InstanceRecord> {
+        self.instances.get(&id)
+    }
+
+    /// Every instance, in id order.
+    pub fn instances(&self) -> impl DoubleEndedIterator<Item = &InstanceRecord> {
+        self.instances.values()
+    }
+
+    /// The instances of a workload, oldest first, including recently deleted ones.
+    pub fn instances_of(&self, id: WorkloadId) -> impl DoubleEndedIterator<Item = &InstanceRecord> {
+        let revisions = self
+            .index
+            .instances
+            .by_revision
+            .range((id, 0)..=(id, u64::MAX));
+        revisions
+            .flat_map(|(_, ids)| ids)
+            .filter_map(|id| self.instance(*id))
+    }
+
+    /// Instances that wait to be scheduled, sandboxes first.
+    pub fn instances_pending(&self) -> impl Iterator<Item = &InstanceRecord> {
+        self.pending_groups().flatten()
+    }
+
+    /// Pending instances in groups, each oldest first: all sandboxes, then each workload revision.
+    pub fn pending_groups(&self) -> impl Iterator<Item = impl Iterator<Item = &InstanceRecord>> {
+        let groups = self.index.instances.pending.values();
+        groups.map(move |ids| ids.iter().filter_map(move |id| self.instance(*id)))
+    }
+
+    /// Finished instances whose files a node must keep.
+    pub fn instances_kept(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
+        of_node(&self.index.instances.kept, node)
+    }
+
+    /// Instances whose files a node must remove. It may have been offline when they were deleted.
+    pub fn instances_deleted(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
+        of_node(&self.index.instances.deleted, node)
+    }
+
+    /// A sandbox by id.
+    pub fn sandbox(&self, id: InstanceId) -> Option<&InstanceRecord> {
+        self.instance(id).filter(|instance| instance.is_sandbox())
+    }
+
+    /// Every sandbox, oldest first, including recently finished ones.
+    pub fn sandboxes(&self) -> impl DoubleEndedIterator<Item = &InstanceRecord> {
+        self.instances().filter(|instance| instance.is_sandbox())
+    }
+
+    /// Sandboxes that wait to be scheduled, oldest first.
+    pub fn sandboxes_pending(&self) -> impl Iterator<Item = &InstanceRecord> {
+        self.instances_pending()
+            .take_while(|instance| instance.is_sandbox())
+    }
+
+    /// The number of active sandboxes on a node.
+    pub fn sandbox_count_on(&self, node: &Node) -> usize {
+        node.instances
+            .iter()
+            .filter_map(|id| self.sandbox(*id))
+            .count()
+    }
+
+    /// Counts a node's instances for a message, such as `2 sandboxes and 1 workload instances`.
+    pub(crate) fn describe_instances(&self, node: &Node) -> String {
+        let sandboxes = self.sandbox_count_on(node);
+        match node.instances.len() - sandboxes {
+            0 => format!("{sandboxes} sandboxes"),
+            others => format!("{sandboxes} sandboxes and {others} workload instances"),
+        }
+    }
+}
+
+fn of_node(all: &BTreeSet<(NodeId, InstanceId)>, node: NodeId) -> impl Iterator<Item = InstanceId> {
+    let from = all.range((node, InstanceId::new(0, 0))..);
+    from.take_while(move |(on, _)| *on == node)
+        .map(|(_, id)| *id)
+}

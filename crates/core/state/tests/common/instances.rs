@@ -1,0 +1,80 @@
+//! Shorthand for workloads and their instances.
+
+use std::sync::Arc;
+
+use prism_spec::{InstanceSpec, KindSpec, ProcessSpec, WorkloadSpec};
+use prism_state::*;
+use prism_types::*;
+
+use super::{World, name, node_id, registration, sandbox_spec};
+
+pub fn workload_id(n: u32) -> WorkloadId {
+    WorkloadId::new(0, u128::from(n))
+}
+
+pub fn process_spec(program: &str) -> InstanceSpec {
+    InstanceSpec {
+        kind: KindSpec::Process(ProcessSpec {
+            command: vec![program.into()],
+            workdir: None,
+            pids: 64,
+        }),
+        timeout: None,
+        ..InstanceSpec::from(&sandbox_spec(None))
+    }
+}
+
+/// Applies the workload named `w{n}`.
+pub fn apply_workload(n: u32, replicas: u32, mut instance: InstanceSpec) -> Command {
+    let name = name(&format!("w{n}"));
+    instance.name = Some(name.clone());
+    Command::ApplyWorkload {
+        id: workload_id(n),
+        spec: Arc::new(WorkloadSpec {
+            name,
+            replicas,
+            instance: Arc::new(instance),
+        }),
+    }
+}
+
+impl World {
+    /// A cluster in the named format, with one node of 2 CPUs and 2 GiB that runs processes.
+    pub fn for_workloads() -> Self {
+        let mut world = Self::new(0, 0);
+        world.ok(Command::UpgradeFormat);
+        let mut node = registration(0, 2);
+        node.offers.kinds.insert(ProcessSpec::KIND.to_owned());
+        world.ok(Command::RegisterNode(node));
+        world
+    }
+
+    pub fn add_instance(&mut self, n: u32, slot: u32) -> InstanceId {
+        let workload = workload_id(n);
+        self.ok(Command::CreateInstance { workload, slot });
+        self.state.instances_of(workload).next_back().unwrap().id
+    }
+
+    /// Schedules a pending instance on node 0 and reports it as running.
+    pub fn run_instance(&mut self, id: InstanceId) {
+        self.ok(Command::Assign(Plan {
+            instances: vec![(id, node_id(0))],
+            ..Plan::default()
+        }));
+        self.report_phase(id, 0, InstancePhase::Running { since: self.now });
+    }
+
+    pub fn report_phase(&mut self, id: InstanceId, generation: u64, phase: InstancePhase) {
+        self.report_status(id, InstanceStatus::new(generation, phase));
+    }
+
+    pub fn report_status(&mut self, id: InstanceId, status: InstanceStatus) {
+        let node = node_id(0);
+        self.ok(Command::InstanceReport { node, id, status });
+        self.check();
+    }
+
+    pub fn instance(&self, id: InstanceId) -> &InstanceRecord {
+        self.state.instance(id).unwrap()
+    }
+}

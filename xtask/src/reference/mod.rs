@@ -51,6 +51,11 @@ pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
             spec::page(&spec::SANDBOX, &fields)?,
         ),
         (
+            "workload-spec",
+            spec::FIELDS,
+            spec::page(&spec::WORKLOAD, &fields)?,
+        ),
+        (
             "http-api",
             "the OpenAPI document",
             http_api::page(&document),

@@ -1,4 +1,4 @@
-//! Generates the job, sweep and sandbox file references from the list of spec fields.
+//! Generates the job, sweep, sandbox and workload file references from the list of spec fields.
 
 use anyhow::{Result, bail};
 
@@ -7,7 +7,7 @@ use super::markdown::{code, table};
 /// Path of the field list, which also supplies the OpenAPI descriptions.
 pub const FIELDS: &str = "crates/contract/api/src/spec_fields.txt";
 
-/// The parts that differ between the three pages.
+/// The parts that differ between the pages.
 pub struct SpecPage {
     /// The letter that marks this spec's rows in the field list.
     kind: char,
@@ -64,6 +64,23 @@ See [Sandbox behaviour](sandbox-behaviour.md) for what happens at run time.
 sandbox: box
 resources: {memory: 1Gi}
 timeout: 30m
+```",
+};
+
+/// The workload file reference.
+pub const WORKLOAD: SpecPage = SpecPage {
+    kind: 'l',
+    introduction: "# Workload file reference
+
+A workload is a long-running program, of which the cluster keeps a number of *instances* running.
+Pass a workload file to `prismctl workload apply`, or send its fields as JSON to
+`PUT /api/v1/workloads/{name}`.
+
+```yaml
+workload: web
+command: python3 -m http.server 8000
+replicas: 2
+health: {http: /, port: 8000}
 ```",
 };
 

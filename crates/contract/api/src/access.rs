@@ -8,7 +8,7 @@ words! {
     pub enum Role {
         /// Read-only access.
         Viewer = "viewer",
-        /// Run jobs, sweeps and sandboxes.
+        /// Run jobs, sweeps, sandboxes and workloads.
         Submitter = "submitter",
         /// Manage nodes and images.
         Operator = "operator",
@@ -208,7 +208,7 @@ wire! {
     pub struct ExplainView {
         /// The resource or code being explained.
         pub subject: String,
-        /// `job`, `task`, `sandbox`, `node` or `code`.
+        /// `job`, `task`, `sandbox`, `workload`, `node` or `code`.
         pub kind: String,
         /// Current state.
         pub status: String,

@@ -265,6 +265,9 @@ wire! {
         pub tasks: u32,
         /// Number of remaining sandboxes.
         pub sandboxes: u32,
+        /// Number of remaining workload instances, if there are any.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub instances: Option<u32>,
     }
 
     /// Request to change a node's labels.

@@ -25,6 +25,7 @@ mod sandbox;
 mod sweep;
 mod table;
 mod webhook;
+mod workload;
 
 pub use access::{
     AuditCheck, AuditView, CandidateView, EventPage, EventView, ExplainView, HealthView, ImageLoad,
@@ -62,6 +63,7 @@ pub use sweep::{
 };
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
+pub use workload::{InstanceView, ReplicaState, WorkloadApplied, WorkloadState, WorkloadView};
 
 /// Path prefix of all versioned routes.
 pub const PREFIX: &str = "/api/v1";

@@ -106,7 +106,7 @@ pub enum Payload {
         /// Returns an example.
         sample: fn() -> Value,
     },
-    /// A job, sweep or sandbox spec in JSON, parsed by `prism-spec`.
+    /// A job, sweep, sandbox or workload spec in JSON, parsed by `prism-spec`.
     Spec(&'static str),
     /// Newline-delimited JSON.
     Lines {
@@ -519,4 +519,16 @@ NodeLabel,
     WebhookRemove,
     /// `POST /webhooks/{name}/test`
     WebhookTest,
+    /// `GET /workloads`
+    WorkloadList,
+    /// `PUT /workloads/{name}`
+    WorkloadApply,
+    /// `GET /workloads/{name}`
+    WorkloadGet,
+    /// `DELETE /workloads/{name}`
+    WorkloadDelete,
+    /// `GET /workloads/{name}/logs`
+    WorkloadLogs,
+    /// `GET /workloads/{name}/explain`
+    WorkloadExplain,
 }

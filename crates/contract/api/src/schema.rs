@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_types::{
-    Bytes, FailureCause, InstanceId, InstanceState, JobId, JobState, Labels, MilliCpu, Name,
-    NodeId, NodeState, Noun, Outcome, Reason, Resources, RunNote, RunNotes, TaskState, TimeMs,
-    TokenId, Verb,
+    Bytes, FailureCause, Health, InstanceId, InstanceState, JobId, JobState, Labels, MilliCpu,
+    Name, NodeId, NodeState, Noun, Outcome, Reason, Resources, RunNote, RunNotes, TaskState,
+    TimeMs, TokenId, Verb, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -214,7 +214,7 @@ macro_rules! ids {
     )+ };
 }
 
-ids!(JobId, NodeId, InstanceId, TokenId);
+ids!(JobId, NodeId, InstanceId, TokenId, WorkloadId);
 
 macro_rules! listed {
     ($($ty:ty: $words:expr, $sample:expr;)+) => { $(
@@ -233,11 +233,16 @@ macro_rules! listed {
     )+ };
 }
 
+// Schemas take the name of their type, and generated clients depend on those names.
+type SandboxState = InstanceState;
+type InstanceHealth = Health;
+
 listed! {
+    InstanceHealth: vec!["unchecked", "starting", "healthy", "unhealthy"], Self::Healthy;
     JobState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     TaskState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Completed;
     NodeState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Healthy;
-    InstanceState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
+    SandboxState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     Noun: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Jobs;
     Verb: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Read;
     Reason: Self::ALL.iter().map(|(r, _)| r.as_str()).collect(), Self::Timeout;

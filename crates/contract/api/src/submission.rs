@@ -1,11 +1,11 @@
-//! Schemas of job, sweep and sandbox submissions. Field descriptions come from `spec_fields.txt`.
+//! Schemas of job, sweep, sandbox and workload specs. Field descriptions come from `spec_fields.txt`.
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
 use prism_spec::JobSpec;
 use prism_spec::limits::{
     AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX, LABELS_MAX, LEARNED_MAX,
-    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, RUNNERS_MAX,
-    TASK_TEXT_MAX, VOLUMES_MAX,
+    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, REPLICAS_MAX,
+    RUNNERS_MAX, TASK_TEXT_MAX, VOLUMES_MAX,
 };
 use serde_json::{Map, Value, json};
 
@@ -35,12 +35,14 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
     let name = match kind {
         "job" => "JobSubmission",
         "sweep" => "SweepSubmission",
+        "workload" => "WorkloadSubmission",
         _ => "SandboxSubmission",
     };
     if !defs.contains_key(name) {
         let schema = match kind {
             "job" => documented(job(defs), 'j', "", "A job spec."),
             "sweep" => documented(sweep(defs), 'w', "", "A sweep spec."),
+            "workload" => documented(workload(defs), 'l', "", "A workload spec."),
             _ => documented(sandbox(defs), 's', "", "A sandbox spec."),
         };
         defs.insert(name.to_owned(), schema);
@@ -336,5 +338,34 @@ fn sandbox(defs: &mut Definitions) -> Value {
         // Not nullable: generated clients would send null, meaning no limit, for an omitted value.
         text(),
     );
+    object(&[], Value::Object(fields))
+}
+
+fn workload(defs: &mut Definitions) -> Value {
+    let mut fields = shared(defs);
+    fields.retain(|name, _| name != "timeout");
+    let policy = json!({"type": "string", "pattern": "^(always|unless-stopped|on-failure|never)$"});
+    let restart = json!({"policy": policy, "max_retries": count(0, u32::MAX)});
+    let health = json!({
+        "http": short_text(PATH_MAX), "port": count(1, 65_535),
+        "tcp": scalar("A port, or `true`"), "command": reference("Command"),
+        "interval": string_or_number(), "timeout": string_or_number(),
+        "retries": count(1, 1_000), "start_period": string_or_number(),
+    });
+    let more = json!({
+        "workload": name(),
+        "name": name(),
+        "kind": short_text(64),
+        "replicas": count(0, REPLICAS_MAX),
+        "command": reference("Command"),
+        "workdir": short_text(PATH_MAX),
+        "grace": string_or_number(),
+        "restart": {"oneOf": [policy, object(&[], restart)]},
+        "health": object(&[], health),
+        "config": {"type": "object", "additionalProperties": string_or_number()},
+    });
+    if let Value::Object(more) = more {
+        fields.extend(more);
+    }
     object(&[], Value::Object(fields))
 }

@@ -12,6 +12,7 @@ mod nodes;
 mod sandboxes;
 mod sweeps;
 mod webhooks;
+mod workloads;
 
 const PARTS: &[&[Route]] = &[
     cluster::ROUTES,
@@ -19,6 +20,7 @@ const PARTS: &[&[Route]] = &[
     jobs::ROUTES,
     sweeps::ROUTES,
     sandboxes::ROUTES,
+    workloads::ROUTES,
     access::ROUTES,
     events::ROUTES,
     data::ROUTES,

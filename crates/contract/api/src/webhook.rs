@@ -13,7 +13,7 @@ wire! {
         /// Event kinds or families to deliver. Default: the final events of jobs and sweeps, and
         /// `sandbox.failed`.
         pub events: Option<Vec<String>>,
-        /// Delivers only events of jobs and sandboxes that have all these labels.
+        /// Delivers only events of jobs, sandboxes and workloads that have all these labels.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<Labels>,
         /// Signing secret: `whsec_` followed by 24 to 64 bytes in Base64. By default the existing
@@ -31,7 +31,7 @@ wire! {
         pub url: String,
         /// Event kinds or families to deliver.
         pub events: Vec<String>,
-        /// Delivers only events of jobs and sandboxes that have all these labels.
+        /// Delivers only events of jobs, sandboxes and workloads that have all these labels.
         pub labels: Labels,
         /// Signing secret. Returned only by `PUT`.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,6 +66,9 @@ wire! {
         pub job: Option<JobView>,
         /// The affected sandbox.
         pub sandbox: Option<crate::SandboxView>,
+        /// The affected workload.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub workload: Option<crate::WorkloadView>,
         /// One-line summary.
         pub text: String,
     }

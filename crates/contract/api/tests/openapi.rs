@@ -131,3 +131,10 @@ fn what_is_changed_under_a_condition_can_be_read_with_its_tag() {
         );
     }
 }
+
+#[test]
+fn the_sandbox_state_schema_keeps_its_released_name() {
+    let document = openapi("1.2.3");
+    let status = &document["components"]["schemas"]["SandboxView"]["properties"]["status"];
+    assert_eq!(status["$ref"], "#/components/schemas/SandboxState");
+}

@@ -3,7 +3,9 @@
 use crate::schema;
 
 use prism_api::openapi;
-use prism_spec::{WireKind, parse_sandbox_wire, parse_wire, sandbox_to_wire};
+use prism_spec::{
+    SpecError, WireKind, WorkloadSpec, parse_sandbox_wire, parse_wire, sandbox_to_wire,
+};
 use serde_json::{Value, json};
 
 fn check(document: &Value, name: &str, body: &Value) {
@@ -130,6 +132,33 @@ fn sandboxes_as_well() {
     check(&document, "SandboxSubmission", &shown);
 }
 
+fn parse_workload(body: &Value) -> Result<WorkloadSpec, SpecError> {
+    prism_spec::parse_workload_request(body.to_string().as_bytes(), &["custom".to_owned()].into())
+}
+
+#[test]
+fn the_workload_schema_matches_the_parser() {
+    let document = openapi("1.2.3");
+    let process = json!({
+        "workload": "web", "namespace": "lab", "image": "host", "command": ["x"], "workdir": "/tmp",
+        "pids": 5, "resources": {"cpu": 1}, "env": {"A": "b"}, "labels": {"a": "b"}, "grace": "1s",
+        "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"],
+        "devices": ["scope"], "restart": "on-failure", "health": {"http": "/", "port": 8080},
+    });
+    let custom = json!({"name": "web", "kind": "custom", "replicas": 2, "config": {"a": "b"}});
+    for body in [&process, &custom] {
+        check(&document, "WorkloadSubmission", body);
+        let printed = parse_workload(body).unwrap().to_request();
+        check(&document, "WorkloadSubmission", &printed);
+    }
+    for property in properties(&document, "WorkloadSubmission") {
+        assert!(
+            process.get(&property).or(custom.get(&property)).is_some(),
+            "{property}"
+        );
+    }
+}
+
 #[test]
 fn a_field_that_the_schema_does_not_know_is_refused_by_both() {
     let document = openapi("1.2.3");
@@ -155,6 +184,18 @@ fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
     fields
 }
 
+/// A workload is parsed twice, because its fields depend on its kind.
+fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
+    if noun != "workload" {
+        let parsed = prism_spec::parse_file("spec.json", body.to_string().as_bytes());
+        return Vec::from_iter(parsed.err());
+    }
+    [json!({"command": "x"}), json!({"kind": "custom"})]
+        .into_iter()
+        .filter_map(|base| parse_workload(&with(base, body.clone())).err())
+        .collect()
+}
+
 /// Returns the fields that the parser accepts at `path`, from its error for an unknown field.
 fn accepted_fields(noun: &str, path: &str) -> Vec<String> {
     const UNKNOWN: &str = "zzzzzzzzzzzzzzzz";
@@ -167,13 +208,12 @@ fn accepted_fields(noun: &str, path: &str) -> Vec<String> {
                 _ => json!({key: body}),
             };
         }
-        let file = with(json!({noun: "a"}), body).to_string();
-        let error = prism_spec::parse_file("spec.json", file.as_bytes()).err();
-        let error = error.map(|e| e.to_string()).unwrap_or_default();
-        if let Some((_, hint)) = error.split_once(UNKNOWN)
-            && let Some((_, known)) = hint.split_once("one of ")
-        {
-            fields.extend(known.split(", ").map(str::to_owned));
+        for error in parse_errors(noun, &with(json!({noun: "a"}), body)) {
+            if let Some((_, hint)) = error.to_string().split_once(UNKNOWN)
+                && let Some((_, known)) = hint.split_once("one of ")
+            {
+                fields.extend(known.split(", ").map(str::to_owned));
+            }
         }
     }
     fields.sort();
@@ -183,7 +223,12 @@ fn accepted_fields(noun: &str, path: &str) -> Vec<String> {
 
 #[test]
 fn the_documented_fields_are_those_that_the_parser_accepts() {
-    for (kind, noun) in [('j', "job"), ('w', "sweep"), ('s', "sandbox")] {
+    for (kind, noun) in [
+        ('j', "job"),
+        ('w', "sweep"),
+        ('s', "sandbox"),
+        ('l', "workload"),
+    ] {
         let fields = documented_fields(kind);
         for &(path, value_type) in fields.iter().chain(&[("", "object")]) {
             let documented_at = match value_type {

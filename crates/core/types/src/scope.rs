@@ -80,6 +80,8 @@ words! {
         Volumes = "volumes",
         /// URLs that are told of events.
         Webhooks = "webhooks",
+        /// Workloads, with their instances and logs.
+        Workloads = "workloads",
     }
 
     /// What is done to it.

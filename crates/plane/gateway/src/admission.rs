@@ -1,17 +1,17 @@
-//! Admission checks for jobs and sandboxes: resolves the image digest, finds or creates volumes,
-//! and rejects work that no node could ever run.
+//! Admission checks for jobs, sandboxes and workloads: resolves the image digest, finds or creates
+//! volumes, and rejects work that no node could ever run.
 
-use prism_spec::{Attachments, ImageRef, IsolationSpec, NamedVolume};
-use prism_state::{NodeMisfit, NodeRecord, State, lacks, lacks_attached};
+use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
+use prism_state::{NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached};
 use prism_types::{FailureCause, Id, Name, NodeId, Rejection, Resources};
 
 use crate::api_error::{Answered, ApiError};
 use crate::app::App;
 use crate::{pulls, volumes};
 
-/// A job or a sandbox.
+/// A job, sandbox or workload.
 pub(crate) struct Work<'a> {
-    /// `job` or `sandbox`, for messages.
+    /// `job`, `sandbox` or `workload`, for messages.
     pub noun: &'static str,
     pub id: Id,
     pub namespace: &'a Name,
@@ -19,6 +19,8 @@ pub(crate) struct Work<'a> {
     pub attached: &'a mut Attachments,
     pub paths: &'a [prism_spec::VolumeSpec],
     pub isolation: IsolationSpec,
+    /// A workload's spec, whose kind a node must offer.
+    pub instance: Option<&'a InstanceSpec>,
     pub resources: Resources,
     pub may_run_plain: bool,
 }
@@ -168,6 +170,10 @@ impl Work<'_> {
         attached
             .volumes
             .retain(|volume| volume.size.is_none() || volume.managed.is_some());
+        let instance = self.instance.map(|spec| InstanceSpec {
+            attached: attached.clone(),
+            ..spec.clone()
+        });
         let infeasible_reason = |node: &NodeRecord| {
             // Room can be made on a disk, and a node that offers nothing now may later.
             let has = Resources {
@@ -183,9 +189,12 @@ impl Work<'_> {
                 );
                 NodeMisfit::new(FailureCause::NodeTooSmall, message)
             });
-            lacks(node, self.image, self.isolation)
-                .or_else(|| lacks_attached(node, &attached))
-                .or(size)
+            let misfit = match &instance {
+                Some(spec) => instance_misfit(node, spec),
+                None => lacks(node, self.image, self.isolation)
+                    .or_else(|| lacks_attached(node, &attached)),
+            };
+            misfit.or(size)
         };
         let all = || state.nodes().map(|node| node.record());
         let fitting: Vec<NodeId> = all()

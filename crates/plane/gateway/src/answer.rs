@@ -12,6 +12,8 @@ use crate::api_error::{Answered, ApiError};
 pub(crate) const X_OFFSET: HeaderName = HeaderName::from_static("x-offset");
 /// Which attempt of a task an output is of.
 pub(crate) const X_ATTEMPT: HeaderName = HeaderName::from_static("x-attempt");
+/// ID of the workload instance that an output belongs to.
+pub(crate) const X_INSTANCE: HeaderName = HeaderName::from_static("x-instance");
 
 /// JSON with the status that the table says for success (the pipeline sets it).
 pub(crate) fn json(value: &impl Serialize) -> Answered<Response<Body>> {

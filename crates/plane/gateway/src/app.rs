@@ -24,7 +24,7 @@ use crate::stream::Streams;
 use crate::{
     GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
     health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results, sandboxes,
-    snapshots, submit, sweeps, tasks, tokens,
+    snapshots, submit, sweeps, tasks, tokens, workloads,
 };
 
 /// Shared by every request, whoever leads.
@@ -33,7 +33,8 @@ pub(crate) struct Common {
     pub(crate) config: GatewayConfig,
     pub(crate) metrics: Metrics,
     pub(crate) replays: Replays,
-    pub(crate) removed_jobs: crate::webhooks::RemovedJobs,
+    pub(crate) removed_jobs: crate::webhooks::RemovedViews<prism_api::JobView>,
+    pub(crate) removed_workloads: crate::webhooks::RemovedViews<prism_api::WorkloadView>,
     /// The OpenAPI document, rendered on first use.
     openapi: std::sync::OnceLock<Bytes>,
     /// Room for large request bodies, and for small ones.
@@ -119,6 +120,7 @@ impl Common {
             metrics: Metrics::default(),
             replays: Replays::default(),
             removed_jobs: Default::default(),
+            removed_workloads: Default::default(),
             config,
             address,
         }
@@ -299,7 +301,7 @@ pub(crate) async fn dispatch(
         Op::JobGet => jobs::get(app, &request).await,
         Op::JobTasks => tasks::list(app, &request).await,
         Op::JobResults => results::stream(app, &request).await,
-        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput => {
+        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs => {
             crate::log_events::serve(app, request).await
         }
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
@@ -340,6 +342,11 @@ pub(crate) async fn dispatch(
         Op::SnapshotDelete => to_the_end(snapshots::delete(app.clone(), request)).await,
         Op::SnapshotList => snapshots::list(app, &request).await,
         Op::SnapshotCreate => to_the_end(snapshots::create(app.clone(), request)).await,
+        Op::WorkloadList => workloads::list(app, &request).await,
+        Op::WorkloadApply => workloads::apply(app, &request).await,
+        Op::WorkloadGet => workloads::get(app, &request).await,
+        Op::WorkloadDelete => workloads::delete(app, &request).await,
+        Op::WorkloadExplain => workloads::explain(app, &request).await,
         Op::TokenCreate => tokens::create(app, request).await,
         Op::TokenList => tokens::list(app, &request).await,
         Op::TokenRevoke => tokens::revoke(app, request).await,

@@ -17,7 +17,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::ca::hex;
 use crate::submit::unexpected;
-use crate::tokens::{check_name, limit_of};
+use crate::tokens::{check_name, check_storable, limit_of};
 use crate::{answer, auth, ca};
 
 /// Longest life of a client's certificate.
@@ -86,6 +86,9 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> Answered<R
         nouns: limit_of("resources", body.resources.as_ref())?,
         verbs: limit_of("verbs", body.verbs.as_ref())?,
     };
+    app.control
+        .read(|s| check_storable(s.data_format(), &scope))
+        .await?;
     let length = parse_duration(&body.expires_in)
         .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     if length.0 < 1_000 || length.0 > LIFE_MAX.0 {

@@ -8,13 +8,14 @@ use axum::http::HeaderName;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 /// Headers of answers that a page may read.
-const EXPOSED: [&str; 9] = [
+const EXPOSED: [&str; 10] = [
     "accept-ranges",
     "content-range",
     "etag",
     "retry-after",
     "www-authenticate",
     "x-attempt",
+    "x-instance",
     "x-offset",
     "x-prism-stale",
     "x-request-id",

@@ -1,5 +1,5 @@
-//! Handler for `/explain/{id}`: explains the state of a job, task, sandbox or node, with a
-//! scheduling verdict for each node.
+//! Handler for `/explain/{id}`: explains the state of a job, task, sandbox, workload or node,
+//! with a scheduling verdict for each node.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use prism_scheduler::{Explanation, Verdict};
 use prism_state::{Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
-    TaskState, exit_text,
+    TaskState, WorkloadId, exit_text,
 };
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::leader_router::now;
-use crate::{answer, history, jobs, tasks};
+use crate::{answer, history, jobs, tasks, workloads};
 
 const HOUR: Millis = Millis(3_600_000);
 /// The newest jobs that are looked at for how a node does.
@@ -30,6 +30,7 @@ enum Subject {
     Job(JobId),
     Task(JobId, u32),
     Sandbox(String),
+    Workload(WorkloadId),
     Node,
 }
 
@@ -66,6 +67,9 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<Named, 
     match state.find_node(text) {
         Ok(node) => Ok((Subject::Node, node.record().state.to_string(), None)),
         Err(_) => {
+            if let Some(id) = workloads::search(state, text, visibility)? {
+                return Ok((Subject::Workload(id), String::new(), None));
+            }
             let head = text.split('.').next().unwrap_or(text);
             state.job_called(head, visibility)?;
             let mut nouns = ["job", "sandbox", "snapshot"].into_iter();
@@ -101,6 +105,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
             let found = app.control.explain(&id).await?;
             filled(blank("sandbox"), found)
         }
+        Subject::Workload(id) => return answer::json(&workloads::explanation(app, id).await?),
         Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
         Subject::Node => node(app, text, blank("node")).await?,
     };
@@ -110,7 +115,13 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
 }
 
 fn filled(mut view: ExplainView, found: Explanation) -> ExplainView {
-    view.summary = found.sentence;
+    view.summary.clone_from(&found.sentence);
+    view.candidates = candidates(found);
+    view
+}
+
+/// The scheduler's verdict on each node.
+pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
     let candidates = found.nodes.into_iter().map(|n| match n.verdict {
         Verdict::Fits(score) => CandidateView {
             node: n.name,
@@ -127,8 +138,7 @@ fn filled(mut view: ExplainView, found: Explanation) -> ExplainView {
             cause: why.cause,
         },
     });
-    view.candidates = candidates.collect();
-    view
+    candidates.collect()
 }
 
 /// Adds why its tasks fail, and where, and a note on one of the first that completed.
@@ -349,7 +359,7 @@ async fn node(app: &App, text: &str, mut view: ExplainView) -> Answered<ExplainV
         .control
         .read(|s| {
             s.find_node(text)
-                .map(|n| crate::nodes::health_view(&app.control, n))
+                .map(|n| crate::nodes::health_view(&app.control, s, n))
         })
         .await?;
     view.summary = if health.ready {

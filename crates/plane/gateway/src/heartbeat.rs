@@ -60,7 +60,10 @@ impl Heartbeat {
             || marks.iter().any(|name| header(name).is_some());
         let (follows, is_output) = (
             query.flag("follow"),
-            matches!(op, Op::JobLogs | Op::SandboxLogs | Op::ExecOutput),
+            matches!(
+                op,
+                Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs
+            ),
         );
         let is_filtered =
             op == Op::JobResults && query.text("state").or(query.text("from")).is_some();

@@ -133,6 +133,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<R
             }
             match first {
                 Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
+                Reply::WorkloadApplied { id, .. } => refusal.detail("id", id.to_string()),
                 _ => refusal,
             }
         })

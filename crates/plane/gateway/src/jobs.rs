@@ -371,7 +371,8 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
             })
             .await
         {
-            app.removed_jobs.keep(with_cause(app, job.clone()).await?);
+            app.removed_jobs
+                .keep(job.id.0, with_cause(app, job.clone()).await?);
         }
         app.propose(request, Command::RemoveJob { id: job.id })
             .await?;

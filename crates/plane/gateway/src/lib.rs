@@ -74,6 +74,7 @@ mod tokens;
 mod volumes;
 mod watch;
 mod webhooks;
+mod workloads;
 mod write_timeout;
 
 pub use auth::{NewToken, new_token, read_token};

@@ -109,6 +109,7 @@ pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> Answe
         };
         let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
         let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
+        let work = work.chain(s.workloads().map(|it| (it.id.0, &it.namespace)));
         let owners: BTreeSet<&str> = work
             .filter(|(_, of)| visibility.sees(of))
             .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
@@ -135,7 +136,9 @@ fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> Answer
         let jobs = state
             .jobs()
             .map(|job| (&job.spec().namespace, &job.spec().labels));
-        let mut work = jobs.chain(
+        let workloads =
+            crate::workloads::with_specs(state).map(|(_, spec)| (&spec.namespace, &spec.labels));
+        let mut work = jobs.chain(workloads).chain(
             state
                 .sandboxes()
                 .map(|it| (&it.spec.namespace, &it.spec.labels)),

@@ -17,7 +17,7 @@ use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stream::{self, Sink};
-use crate::{execs, jobs, logs, sandboxes, sse};
+use crate::{execs, jobs, logs, sandboxes, sse, workloads};
 
 /// So long the head waits for a refusal; a task may wait for days.
 const HEAD: Duration = Duration::from_secs(1);
@@ -27,6 +27,7 @@ const END: &str = ".end";
 async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     match request.route.op {
         Op::JobLogs => logs::job(app, request).await,
+        Op::WorkloadLogs => workloads::logs::raw(app, request).await,
         _ => logs::sandbox(app, request).await,
     }
 }
@@ -114,9 +115,9 @@ fn which_output(request: &ApiRequest) -> String {
     )
 }
 
-/// Has the request mean one attempt or exec from now on, whichever is the newest later.
+/// Has the request mean one attempt, exec or instance from now on, whichever is the newest later.
 async fn pin(
-    app: &App,
+    app: &Arc<App>,
     request: &mut ApiRequest,
     before: Option<&str>,
 ) -> Answered<(String, Option<JobId>)> {
@@ -137,6 +138,10 @@ async fn pin(
                 .set("attempt", logs::usual_attempt(request, &task));
         }
         return Ok((job.to_string(), Some(job)));
+    }
+    if request.route.op == Op::WorkloadLogs {
+        let instance = workloads::logs::pin(app, request, before).await?;
+        return Ok((instance.to_string(), None));
     }
     if let Some((sandbox, exec)) = before.and_then(|whose| whose.split_once('_')) {
         let now = sandboxes::with_files(app, request)
@@ -236,6 +241,9 @@ impl Follower {
                 json!({"status": task.map(|it| it.state), "attempt": task.map(|it| it.attempt)}),
             ));
         }
+        if self.request.route.op == Op::WorkloadLogs {
+            return workloads::logs::end_event(&self.app, &self.request).await;
+        }
         self.exec(None).await
     }
 
@@ -305,7 +313,8 @@ impl Follower {
             self.request.query.set("offset", 0);
         }
         let follows = self.request.query.flag("follow");
-        while follows && self.job.is_none() && !self.exec(Some(20 * HEAD)).await?.0 {
+        let is_exec = matches!(self.request.route.op, Op::SandboxLogs | Op::ExecOutput);
+        while follows && is_exec && !self.exec(Some(20 * HEAD)).await?.0 {
             if self.app.stop.is_cancelled() {
                 return Err(ApiError::new(
                     Reason::NotLeader,

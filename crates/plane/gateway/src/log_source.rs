@@ -36,7 +36,7 @@ impl LogSource {
 
     /// The reader that wanted what comes from `next` on is gone: a task need not wait for it. A command's reader comes back.
     pub(crate) async fn leave(&self, next: u64) {
-        if matches!(self.of, LogOf::Task(_)) {
+        if matches!(self.of, LogOf::Task(_) | LogOf::Instance(_)) {
             let _else_its_time_runs_out = self.read(next, 0, None).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Serves task and exec output as raw bytes from an offset, optionally following it.
+//! Serves task, exec and instance output as raw bytes from an offset, optionally following it.
 
 mod locate;
 
@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 pub(crate) use locate::error_of;
 use locate::{Holder, ran};
-use prism_protocol::{Chunk, LogOf, Stream};
+use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
 
@@ -59,7 +59,7 @@ impl Source {
         let held = app.clone();
         let job = match self.log_source.of {
             LogOf::Task(task) => Some(task.job),
-            LogOf::Exec(..) => None,
+            LogOf::Exec(..) | LogOf::Instance(_) => None,
         };
         let hold = job.map(|job| app.control.hold(job));
         let mut response =
@@ -152,6 +152,14 @@ impl Source {
                         Err(why) => return sink.break_off(&why).await,
                     }
                 }
+                // The node may not have received the instance yet, or not have reported its exit.
+                LogOf::Instance(id) if end && self.follow && !is_recorded => {
+                    let is_over = |s: &State| s.instance(id).is_none_or(|i| i.state.is_final());
+                    is_recorded = app.control.read(is_over).await;
+                    if !is_recorded {
+                        tokio::time::sleep(LOOK).await;
+                    }
+                }
                 _ if end || empty && !self.follow => return,
                 _ => {}
             }
@@ -179,7 +187,7 @@ impl Source {
 pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     let place = sandboxes::place(app, request, true).await?;
     let exec = which_exec(request, &place).await?;
-    of_exec(app, request, place, exec).await
+    from_node(app, request, place.node, LogOf::Exec(place.id, exec)).await
 }
 
 /// The one that is named, or else the last.
@@ -199,16 +207,17 @@ pub(crate) async fn which_exec(request: &ApiRequest, place: &Place) -> Answered<
     )
 }
 
-async fn of_exec(
+/// Serves an output whose node is known.
+pub(crate) async fn from_node(
     app: &Arc<App>,
     request: &ApiRequest,
-    place: Place,
-    exec: String,
+    node: Arc<dyn NodeRpc>,
+    of: LogOf,
 ) -> Answered<Response<Body>> {
     let source = Source {
         log_source: LogSource {
-            node: place.node,
-            of: LogOf::Exec(place.id, exec),
+            node,
+            of,
             stream: stream_of(request),
         },
         follow: request.query.flag("follow"),

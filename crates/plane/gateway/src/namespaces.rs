@@ -106,7 +106,24 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
         let called = b.spec.name.as_ref().map_or(b.id.to_string(), Name::to_string);
         format!("sandbox {called} was created without a disk size, so the quota does not count its files (up to 10 GiB); recreate it from a snapshot to have them counted")
     });
-    never.take(NAMED).chain(uncounted.take(NAMED)).collect()
+    let workloads = crate::workloads::with_specs(state).filter(|(w, _)| w.namespace == *name);
+    let workloads = workloads.filter_map(|(w, spec)| {
+        let problem = match quota.never(&spec.resources, 0) {
+            Some(why) => {
+                format!("cannot start instances until the quota is raised: it needs {why}")
+            }
+            None if quota.disk.is_some() && spec.resources.disk.0 == 0 => {
+                "has no disk size, so the quota does not count its files; apply it again".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("workload {} {problem}", w.name))
+    });
+    never
+        .take(NAMED)
+        .chain(uncounted.take(NAMED))
+        .chain(workloads.take(NAMED))
+        .collect()
 }
 
 /// A namespace may be sent back as it was read. Only its quota is set here, so its rule for keeping has to be as it is.

@@ -50,23 +50,26 @@ fn readings(r: &Readings) -> NodeReadings {
     }
 }
 
-fn drain_view(node: &Node) -> Option<DrainView> {
+fn drain_view(state: &State, node: &Node) -> Option<DrainView> {
     let drain = node.record().drain?;
     let phase = match drain.phase {
         Phase::Waiting => "waiting",
         Phase::Stopping => "stopping",
         Phase::Done => "done",
     };
+    let sandboxes = state.sandbox_count_on(node);
+    let instances = node.instances().len() - sandboxes;
     Some(DrainView {
         phase: phase.to_owned(),
         since: drain.since,
         deadline: drain.deadline,
         tasks: node.tasks(),
-        sandboxes: u32::try_from(node.sandboxes().len()).unwrap_or(u32::MAX),
+        sandboxes: u32::try_from(sandboxes).unwrap_or(u32::MAX),
+        instances: u32::try_from(instances).ok().filter(|n| *n > 0),
     })
 }
 
-fn view(control: &Control, node: &Node) -> NodeView {
+fn view(control: &Control, state: &State, node: &Node) -> NodeView {
     let record = node.record();
     let live = control.readings(record.id);
     NodeView {
@@ -75,7 +78,7 @@ fn view(control: &Control, node: &Node) -> NodeView {
         state: record.state,
         cordoned: record.cordoned,
         failing: node.is_failing().then(|| FAILING.to_owned()),
-        drain: drain_view(node),
+        drain: drain_view(state, node),
         labels: record.offers.public_labels(&record.labels),
         capacity: record.capacity,
         allocated: node.reserved(),
@@ -124,7 +127,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
             nodes.truncate(limit + 1);
         }
         nodes.sort_unstable_by_key(|(name, _)| *name);
-        let views = nodes.into_iter().map(|(_, n)| view(&app.control, n));
+        let views = nodes.into_iter().map(|(_, n)| view(&app.control, s, n));
         views.collect()
     };
     let found = app.control.read(page).await;
@@ -135,7 +138,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     let id = request.param("id")?;
     let found = app
         .control
-        .read(|s| s.find_node(id).map(|n| view(&app.control, n)))
+        .read(|s| s.find_node(id).map(|n| view(&app.control, s, n)))
         .await?;
     answer::json(&found)
 }
@@ -153,12 +156,12 @@ pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
     let id = request.param("id")?;
     let found = app
         .control
-        .read(|s| s.find_node(id).map(|n| health_view(&app.control, n)))
+        .read(|s| s.find_node(id).map(|n| health_view(&app.control, s, n)))
         .await?;
     answer::json(&found)
 }
 
-pub(crate) fn health_view(control: &Control, node: &Node) -> NodeHealth {
+pub(crate) fn health_view(control: &Control, state: &State, node: &Node) -> NodeHealth {
     let record = node.record();
     let live = control.readings(record.id);
     let mut reasons = Vec::new();
@@ -169,9 +172,12 @@ pub(crate) fn health_view(control: &Control, node: &Node) -> NodeHealth {
             reasons.push("the node's lease expired without a heartbeat".to_owned());
         }
     }
-    if let Some(drain) = drain_view(node) {
+    if let Some(drain) = drain_view(state, node) {
+        let instances = drain
+            .instances
+            .map_or(String::new(), |n| format!(", {n} workload instances"));
         reasons.push(format!(
-            "the node is being drained ({}: {} tasks and {} sandboxes are left); to resume scheduling, run prismctl node uncordon {}",
+            "the node is being drained ({}: {} tasks{instances} and {} sandboxes are left); to resume scheduling, run prismctl node uncordon {}",
             drain.phase, drain.tasks, drain.sandboxes, record.name
         ));
     } else if record.cordoned {

@@ -96,7 +96,7 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>>
     };
     let work = |s: &State| {
         s.node(id)
-            .map_or(0, |n| n.tasks() as usize + n.sandboxes().len())
+            .map_or(0, |n| n.tasks() as usize + n.instances().len())
     };
     let (servers, work) = app.control.read(|s| (s.servers().count(), work(s))).await;
     // The last one is kept by the state.

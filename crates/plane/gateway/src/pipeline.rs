@@ -411,6 +411,7 @@ fn adds(op: Op) -> bool {
             | Op::SweepSubmit
             | Op::SweepExtend
             | Op::SandboxCreate
+            | Op::WorkloadApply
             | Op::SnapshotCreate
             | Op::ImageLoad
             | Op::ImagePull

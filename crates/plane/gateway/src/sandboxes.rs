@@ -7,8 +7,8 @@ use axum::http::Response;
 
 use prism_api::{SandboxView, TimeoutBody};
 use prism_protocol::NodeRpc;
-use prism_spec::ImageRef;
-use prism_state::{Command, SandboxRecord, State};
+use prism_spec::{ImageRef, KindSpec};
+use prism_state::{Command, InstanceRecord, State};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_error::{Answered, ApiError};
@@ -18,24 +18,27 @@ use crate::idempotency::is_repeat;
 use crate::list::{Filter, cursor, limit, page};
 use crate::{answer, jobs, submit};
 
-pub(crate) fn view(state: &State, record: &SandboxRecord) -> SandboxView {
+pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     let spec = &record.spec;
     SandboxView {
-        attached: (!prism_types::is_default(&spec.attached.0))
-            .then(|| serde_json::json!(spec.attached.0)),
+        attached: (!prism_types::is_default(&spec.attached))
+            .then(|| serde_json::json!(spec.attached)),
         id: record.id,
         name: spec.name.as_ref().map(ToString::to_string),
         namespace: spec.namespace.to_string(),
         owner: state.owner(record.id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(record.id.0).map(|by| by.token),
         status: record.state,
-        image: match &spec.image {
+        image: match spec.image() {
             ImageRef::Host => "host".to_owned(),
             ImageRef::Named(name) => name.clone(),
         },
-        snapshot: spec.snapshot.clone(),
+        snapshot: spec.snapshot().map(str::to_owned),
         resources: spec.resources,
-        pids: spec.pids,
+        pids: match &spec.kind {
+            KindSpec::Container(container) => container.pids,
+            _ => 0,
+        },
         node_id: record.node,
         node: record
             .node
@@ -103,7 +106,7 @@ async fn id_of(app: &App, request: &ApiRequest) -> Answered<InstanceId> {
 }
 
 /// The sandbox of the request; a name that no living one has means the last one whose files are kept.
-pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> Answered<SandboxRecord> {
+pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> Answered<InstanceRecord> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let sandbox = app
         .control
@@ -125,7 +128,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
 }
 
 pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
-    let SandboxRecord { id, node, .. } = with_files(app, request).await?;
+    let InstanceRecord { id, node, .. } = with_files(app, request).await?;
     if !is_repeat(app, request).await? {
         await_stopped(app, id, node).await?;
     }
@@ -167,7 +170,7 @@ async fn await_stopped(
         && !place_of(app, id, true).await?.node.is_stopped(id).await?
         && app
             .control
-            .read(|s| s.sandbox(id).is_some_and(SandboxRecord::is_kept))
+            .read(|s| s.sandbox(id).is_some_and(InstanceRecord::is_kept))
             .await
     {
         return Err(ApiError::new(

@@ -9,7 +9,7 @@ use prism_api::SnapshotView;
 use prism_control::{Located, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
-use prism_state::{RemovedRecord, SandboxRecord, State, Subject, Visibility};
+use prism_state::{InstanceRecord, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
 use crate::api_error::{Answered, ApiError};
@@ -177,12 +177,12 @@ pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> Answered<R
 }
 
 /// The sandboxes that are yet to start from a snapshot, with its id.
-fn waiting(state: &State) -> impl Iterator<Item = (&SandboxRecord, &str)> {
-    let is_coming = |s: &&SandboxRecord| {
+fn waiting(state: &State) -> impl Iterator<Item = (&InstanceRecord, &str)> {
+    let is_coming = |s: &&InstanceRecord| {
         matches!(s.state, InstanceState::Pending | InstanceState::Starting) && s.started.is_none()
     };
     let coming = state.sandboxes().filter(is_coming);
-    coming.filter_map(|s| Some((s, s.spec.snapshot.as_deref()?)))
+    coming.filter_map(|s| Some((s, s.spec.snapshot()?)))
 }
 
 fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> Answered<()> {

@@ -87,6 +87,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered
             attached: &mut spec.attached,
             paths: &spec.volumes,
             isolation: spec.isolation,
+            instance: None,
             resources: spec.resources,
             may_run_plain,
         };
@@ -117,7 +118,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered
 }
 
 /// Takes the namespace of the query.
-fn put_into(
+pub(crate) fn put_into(
     visibility: &prism_state::Visibility,
     namespace: &mut prism_types::Name,
 ) -> Answered<()> {
@@ -218,10 +219,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
     let quota = app.control.read(quota).await?;
     let (node, size) = crate::snapshots::resolve(app, request, &mut spec).await?;
     if let Some(all) = quota.disk.filter(|_| spec.resources.disk.0 == 0) {
-        // It has its files on disk all the same, and they would not be counted.
-        let part = all.0 / u64::from(quota.sandboxes.unwrap_or(DISK_PARTS).max(1)) / 2;
-        spec.resources.disk =
-            prism_types::Bytes::mib((part >> 20).clamp(1, 10 << 10) + size.div_ceil(1 << 20));
+        spec.resources.disk = default_disk(all, quota.sandboxes, size);
     }
     let (ms, entropy) = app.control.mint();
     let id = InstanceId::new(ms, entropy);
@@ -234,6 +232,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
             attached: &mut spec.attached,
             paths: &[],
             isolation: prism_spec::IsolationSpec::Sandbox,
+            instance: None,
             resources: spec.resources,
             may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
         };
@@ -249,6 +248,16 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
         crate::admission::undo(app, &attached, refusal).await;
     }
     Ok(answer?)
+}
+
+/// The disk size of an instance that sets none. Without a size, `quota` would not count its files.
+pub(crate) fn default_disk(
+    quota: prism_types::Bytes,
+    parts: Option<u32>,
+    snapshot_bytes: u64,
+) -> prism_types::Bytes {
+    let part = quota.0 / u64::from(parts.unwrap_or(DISK_PARTS).max(1)) / 2;
+    prism_types::Bytes::mib((part >> 20).clamp(1, 10 << 10) + snapshot_bytes.div_ceil(1 << 20))
 }
 
 /// Waits until a sandbox neither waits nor starts, or for as long as is configured; answers with its state then.

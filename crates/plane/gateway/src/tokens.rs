@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{TokenCreate, TokenCreated, TokenView};
-use prism_state::{Command, Reply, State, TokenRecord};
-use prism_types::{Reason, Scope, TokenId, parse_duration};
+use prism_state::{Command, DataFormat, Reply, State, TokenRecord};
+use prism_types::{Noun, Reason, Scope, TokenId, parse_duration};
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -67,6 +67,22 @@ fn scope_of(body: &TokenCreate) -> Answered<Scope> {
     })
 }
 
+/// Refuses a scope that would prevent a server of an earlier release from loading the state.
+pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> Answered<()> {
+    let names_workloads = scope
+        .nouns
+        .iter()
+        .flatten()
+        .any(|noun| *noun == Noun::Workloads);
+    if names_workloads && format == DataFormat::Legacy {
+        let message = "older servers cannot read a token for workloads; upgrade all servers first";
+        return Err(ApiError::new(Reason::WrongState, message)
+            .retryable()
+            .detail("field", "resources"));
+    }
+    Ok(())
+}
+
 /// Whether a token is there for whoever asks: one that they could have made.
 fn there(request: &ApiRequest, record: &TokenRecord) -> bool {
     let caller = request.caller.as_ref();
@@ -89,6 +105,9 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Resp
     let body: TokenCreate = request.json()?;
     check_name(&body.name)?;
     let scope = scope_of(&body)?;
+    app.control
+        .read(|s| check_storable(s.data_format(), &scope))
+        .await?;
     let length = body.expires_in.as_deref().map(parse_duration).transpose();
     let length = length.map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     if length.is_some_and(|length| length.0 == 0) {
@@ -172,4 +191,21 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> Answered<Resp
     };
     app.propose(&request, command).await?;
     Ok(answer::nothing())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_scope_that_names_workloads_needs_the_named_format() {
+        let only = |noun: Noun| Scope {
+            nouns: Some([noun].into()),
+            ..Scope::default()
+        };
+        assert!(check_storable(DataFormat::Legacy, &only(Noun::Workloads)).is_err());
+        assert!(check_storable(DataFormat::Named, &only(Noun::Workloads)).is_ok());
+        assert!(check_storable(DataFormat::Legacy, &only(Noun::Webhooks)).is_ok());
+        assert!(check_storable(DataFormat::Legacy, &Scope::default()).is_ok());
+    }
 }

@@ -338,7 +338,14 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response
             .sandboxes()
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
-        match job.or(sandbox) {
+        // Instances of an earlier revision can still have the volume mounted.
+        let workload = crate::workloads::with_specs(s)
+            .find(|(it, spec)| {
+                let mut active = s.instances_of(it.id).filter(|i| !i.state.is_final());
+                uses(&spec.attached) || active.any(|i| uses(&i.spec.attached))
+            })
+            .map(|(it, _)| format!("workload {}", it.name));
+        match job.or(sandbox).or(workload) {
             Some(user) => Err(ApiError::new(Reason::Conflict, format!("the volume is in use by {user}"))),
             None => find(s, &key).ok_or_else(|| {
                 ApiError::not_found(format!(

@@ -298,6 +298,9 @@ async fn change_everything(server: &Server, a: &As<'_>) -> String {
     a.ok("PUT", &file, json!("hunter2")).await;
     a.ok("DELETE", &file, none.clone()).await;
     a.ok("DELETE", &at(""), none.clone()).await;
+    let workload = json!({"workload": "w", "command": ["x"], "env": {"PASSWORD": "hunter2"}});
+    a.ok("PUT", "/workloads/w", workload).await;
+    a.ok("DELETE", "/workloads/w", none.clone()).await;
     let token = a
         .post("/tokens", json!({"name": "t", "role": "viewer"}))
         .await;

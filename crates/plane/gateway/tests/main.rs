@@ -14,3 +14,4 @@ mod repeated;
 mod sandboxes;
 mod slow;
 mod tls;
+mod workloads;

@@ -45,6 +45,15 @@ struct World {
     job: String,
     sweep: String,
     sandbox: String,
+    workload: String,
+}
+
+/// Creates a workload in `amber` and returns its ID.
+async fn create_workload(server: &Server, token: &str, name: &str) -> String {
+    let body = json!({"workload": name, "namespace": "amber", "command": ["x"]});
+    let request = Request::put(&format!("/api/v1/workloads/{name}"), body.to_string());
+    let applied = server.ask(request.token(token)).await.ok().json();
+    applied["workload"]["id"].as_str().unwrap().to_owned()
 }
 
 async fn world() -> World {
@@ -72,12 +81,14 @@ async fn world() -> World {
     .await;
     let snapshots = Request::new("POST", &format!("/api/v1/sandboxes/{sandbox}/snapshots"));
     server.ask(snapshots.token(&admin)).await.ok();
+    let workload = create_workload(&server, &admin, MARK).await;
     World {
         server,
         admin,
         job,
         sweep,
         sandbox,
+        workload,
     }
 }
 
@@ -98,6 +109,12 @@ impl World {
             Noun::Sweeps => self.sweep.clone(),
             Noun::Sandboxes if route.op == Op::SnapshotDelete => "snap-0".to_owned(),
             Noun::Sandboxes => self.sandbox.clone(),
+            Noun::Workloads if route.op == Op::WorkloadApply => "applied".to_owned(),
+            Noun::Workloads if route.op == Op::WorkloadDelete => {
+                let name = format!("spare-{:x}", self.server.control.mint().1);
+                create_workload(&self.server, &self.admin, &name).await
+            }
+            Noun::Workloads => self.workload.clone(),
             Noun::Tokens => {
                 let (id, _) = self.server.scoped(Role::Viewer, Good::Own.scope()).await;
                 id.to_string()
@@ -128,6 +145,7 @@ fn request(route: &Route, subject: &str) -> Request {
         Op::NodeLabel => json!({}),
         Op::NodeDrain => json!({"deadline": "none"}),
         Op::SandboxTimeout => json!({"timeout": "1h"}),
+        Op::WorkloadApply => json!({"workload": "applied", "command": ["x"]}),
         Op::ChannelOpen => json!({"connect": 80}),
         Op::ExecStart => json!({"argv": ["true"]}),
         Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
@@ -139,8 +157,10 @@ fn request(route: &Route, subject: &str) -> Request {
 }
 
 /// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
+/// The same holds for applying a workload.
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
+        && route.op != Op::WorkloadApply
         && !matches!(route.noun, Noun::Secrets | Noun::Volumes | Noun::Webhooks)
 }
 
@@ -276,6 +296,7 @@ async fn what_is_in_another_namespace_looks_as_what_is_not_there() {
         if route.op == Op::Explain {
             pairs.push((format!("{id}.0"), format!("{}.0", nobody(&id))));
             pairs.push((w.sandbox.clone(), nobody(&w.sandbox)));
+            pairs.push((w.workload.clone(), nobody(&w.workload)));
         }
         for (there, nowhere) in pairs {
             let hidden = w.ask(route, &there, &token).await;
@@ -319,6 +340,7 @@ async fn lists_and_events_leave_other_namespaces_out() {
         &w.job,
         &w.sweep,
         &w.sandbox,
+        &w.workload,
         &own.to_string(),
         "\"amber\"",
     ];
@@ -350,6 +372,7 @@ async fn lists_and_events_leave_other_namespaces_out() {
         "JobList",
         "SweepList",
         "SandboxList",
+        "WorkloadList",
         "TokenList",
         "EventList",
         "NamespaceList",
@@ -422,6 +445,21 @@ async fn a_token_for_one_noun_and_one_verb_opens_exactly_their_rows() {
                 let cell = format!("{} {noun} {verb}: {}", route.op.name(), answer.status);
                 assert_eq!(answer.status != 403, open, "{cell}");
             }
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_sandbox_route_reaches_an_instance_of_a_workload() {
+    let w = world().await;
+    let id = create_workload(&w.server, &w.admin, "web").await;
+    let settled = Request::get(&format!("/api/v1/workloads/{id}?wait=20s"));
+    let view = w.server.ask(settled.token(&w.admin)).await.ok().json();
+    let instance = view["instances"][0]["id"].as_str().unwrap();
+    for route in ROUTES.iter().filter(|r| r.path.contains("/sandboxes/")) {
+        for subject in [instance, "web"] {
+            let answer = w.ask(route, subject, &w.admin).await;
+            assert_eq!(answer.status, 404, "{} {subject}", route.op.name());
         }
     }
 }

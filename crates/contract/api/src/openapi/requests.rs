@@ -86,6 +86,9 @@ pub(super) fn example(op: Op) -> Value {
         Op::SweepSubmit => sweep(&[2, 3]),
         Op::SweepExtend => sweep(&[1, 2, 3]),
         Op::SandboxCreate => json!({"name": "box", "timeout": "30m", "resources": {"cpu": "100m"}}),
+        Op::WorkloadApply => {
+            json!({"workload": "clock", "command": "while sleep 1; do date; done"})
+        }
         Op::SandboxTimeout => json!({"timeout": "30m"}),
         Op::ExecStart => json!({"argv": ["echo", "hello"], "timeout": "30s"}),
         Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),

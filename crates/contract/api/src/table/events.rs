@@ -54,7 +54,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::Explain,
         "/api/v1/explain/{id}",
         Noun::Explain,
-        "Explain the state of a job, task (`JOB.INDEX`), sandbox or node",
+        "Explain the state of a job, task (`JOB.INDEX`), sandbox, workload or node",
     )
     .answers(json::<ExplainView>()),
 ];

@@ -43,6 +43,12 @@ impl Lookup<'_> {
                     .sandbox(*id)
                     .map(|it| (it.spec.name.as_ref(), &it.spec.namespace)),
             ),
+            ("workload", Subject::Workload(id)) => (
+                id.0,
+                self.state
+                    .workload(*id)
+                    .map(|it| (Some(&it.name), &it.namespace)),
+            ),
             _ => return None,
         };
         let removed = self
@@ -110,8 +116,16 @@ impl Lookup<'_> {
         Some((rank, id.map(|id| id.to_string())))
     }
 
+    fn workload(&self, name: &str) -> Found {
+        if let Some(id) = self.of_last("workload", name) {
+            return Some((Rank::Last, Ok(id.to_string())));
+        }
+        let found = crate::workloads::search(self.state, name, self.visibility).transpose()?;
+        Some((Rank::Now, found.map(|id| id.to_string())))
+    }
+
     /// Each sort in the order in which it is preferred, with the families of its events.
-    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], Found); 5] {
+    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], Found); 6] {
         let lasting = |id: Option<String>| {
             let rank = match self.last {
                 Some(last) if Some(super::subject(&last.subject)) == id => Rank::Last,
@@ -138,6 +152,7 @@ impl Lookup<'_> {
             ),
             ("job", &["job", "task", "sweep"], self.job(name)),
             ("sandbox", &["sandbox"], self.sandbox(name)),
+            ("workload", &["workload", "instance"], self.workload(name)),
             ("node", &["node", "member", "server"], lasting(node)),
             (
                 "namespace",

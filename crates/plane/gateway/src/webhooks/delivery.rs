@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::EventView;
 use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
-use prism_types::{Id, InstanceId, JobId, Millis};
+use prism_types::{Id, InstanceId, JobId, Millis, WorkloadId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -123,10 +123,12 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
             .job(JobId(id))
             .map(|job| &job.spec().labels)
             .or_else(|| Some(&state.sandbox(InstanceId(id))?.spec.labels))
+            .or_else(|| Some(&state.workload_spec(WorkloadId(id))?.labels))
     };
     let own = of(id)
         .cloned()
-        .or_else(|| Some(app.removed_jobs.get(id)?.labels));
+        .or_else(|| Some(app.removed_jobs.get(id)?.labels))
+        .or_else(|| Some(app.removed_workloads.get(id)?.labels));
     let has_all = own.map(|own| {
         hook.labels
             .iter()

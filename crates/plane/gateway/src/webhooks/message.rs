@@ -131,10 +131,17 @@ async fn compose(
         ))
     };
     let sandbox = app.control.read(sandbox).await;
+    let workload = |s: &State| {
+        let id = subject_of(&event)?;
+        crate::workloads::view(s, prism_types::WorkloadId(id))
+            .or_else(|| app.removed_workloads.get(id))
+    };
+    let workload = app.control.read(workload).await;
     let name = job
         .as_ref()
         .map(|job| &job.name)
-        .or_else(|| sandbox.as_ref()?.name.as_ref());
+        .or_else(|| sandbox.as_ref()?.name.as_ref())
+        .or(workload.as_ref().map(|workload| &workload.name));
     // With its time, since a restore gives numbers out again.
     let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
     // Chat services show it, and read markup in it; so it has nothing that a task has printed.
@@ -143,6 +150,7 @@ async fn compose(
         event,
         job,
         sandbox,
+        workload,
         text,
     })
     .map_err(|e| e.to_string())?;

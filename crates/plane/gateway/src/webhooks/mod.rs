@@ -10,7 +10,7 @@ pub(crate) use delivery::deliver;
 use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
 use prism_state::{Command, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
-pub(crate) use removed::RemovedJobs;
+pub(crate) use removed::RemovedViews;
 
 use crate::api_error::{Answered, ApiError};
 use crate::api_request::ApiRequest;
@@ -25,7 +25,16 @@ const USUAL_EVENTS: [&str; 5] = [
     "sandbox.failed",
 ];
 /// Those that happen in a namespace.
-const FAMILIES: [&str; 6] = ["job", "task", "sweep", "sandbox", "secret", "namespace"];
+const FAMILIES: [&str; 8] = [
+    "job",
+    "task",
+    "sweep",
+    "sandbox",
+    "workload",
+    "instance",
+    "secret",
+    "namespace",
+];
 const ONLY_IN_ANSWERS: &[&str] = &[
     "name",
     "namespace",

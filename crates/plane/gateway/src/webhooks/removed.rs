@@ -1,30 +1,35 @@
-//! Remembers manually removed jobs, because a client can remove a finished job before its webhook
-//! is delivered.
+//! Remembers manually removed jobs and workloads, because they can be gone before their webhook
+//! messages are delivered.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-use prism_api::JobView;
 use prism_types::Id;
 
 const KEPT: usize = 1_000;
 
-#[derive(Debug, Default)]
-pub(crate) struct RemovedJobs(Mutex<VecDeque<JobView>>);
+#[derive(Debug)]
+pub(crate) struct RemovedViews<T>(Mutex<VecDeque<(Id, T)>>);
 
-impl RemovedJobs {
-    pub(crate) fn keep(&self, job: JobView) {
+impl<T> Default for RemovedViews<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T: Clone> RemovedViews<T> {
+    pub(crate) fn keep(&self, id: Id, view: T) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.push_front(job);
+        all.push_front((id, view));
         all.truncate(KEPT);
     }
 
-    pub(super) fn get(&self, id: Id) -> Option<JobView> {
+    pub(super) fn get(&self, id: Id) -> Option<T> {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .iter()
-            .find(|job| job.id.0 == id)
-            .cloned()
+            .find(|(own, _)| *own == id)
+            .map(|(_, view)| view.clone())
     }
 }

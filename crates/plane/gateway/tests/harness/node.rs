@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_protocol::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
-    NodeFacts, NodeRpc, Readings, SandboxStatus, SnapshotInfo, Stream, TaskOutcome, ToControl,
-    ToWorker, WorkerEnd, not_found,
+    NodeFacts, NodeRpc, Readings, SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker,
+    WorkerEnd, not_found,
 };
+use prism_spec::InstanceOrder;
 use prism_types::{
-    ExitStatus, InstanceId, Millis, NodeId, Reason, Rejection, Resources, RunReport, StopCause,
-    TaskRef, TimeMs,
+    DesiredState, ExitStatus, InstanceId, InstancePhase, InstanceStatus, Millis, NodeId,
+    NodeOffers, Reason, Rejection, Resources, RunReport, StopCause, TaskRef, TimeMs,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -66,6 +67,10 @@ fn hello() -> Hello {
             cpus: 8,
             ..NodeFacts::default()
         },
+        offers: NodeOffers {
+            kinds: ["container", "process", "custom"].map(str::to_owned).into(),
+            ..NodeOffers::default()
+        },
         ..Hello::empty(id(), "n1".parse().unwrap())
     }
 }
@@ -111,14 +116,11 @@ pub async fn work(end: WorkerEnd, stop: CancellationToken) {
                 let _ = to_control.send(ToControl::Started(started)).await;
                 ToControl::Finished(refs.into_iter().map(outcome).collect())
             }
-            Some(ToWorker::SandboxStart(all)) => {
-                let since = SandboxStatus::Running(TimeMs(1_700_000_000_000));
-                tell(&to_control, all.into_iter().map(|(id, _)| id), &since).await;
-                continue;
-            }
-            Some(ToWorker::SandboxStop(all) | ToWorker::SandboxHalt(all)) => {
-                let over = SandboxStatus::Exited(report(ExitStatus::Signal(9)));
-                tell(&to_control, all.into_iter(), &over).await;
+            Some(ToWorker::Apply(orders)) => {
+                for order in orders {
+                    let (id, status) = (order.id, status_after(&order));
+                    let _ = to_control.send(ToControl::Status { id, status }).await;
+                }
                 continue;
             }
             Some(_) => continue,
@@ -127,15 +129,24 @@ pub async fn work(end: WorkerEnd, stop: CancellationToken) {
     }
 }
 
-/// Tells the same of several sandboxes.
-async fn tell(
-    to: &tokio::sync::mpsc::Sender<ToControl>,
-    ids: impl Iterator<Item = InstanceId>,
-    status: &SandboxStatus,
-) {
-    for id in ids {
-        let status = status.clone();
-        let _ = to.send(ToControl::Sandbox { id, status }).await;
+/// An instance runs until it is stopped, or exits at once with the status in its variable `EXIT`.
+fn status_after(order: &InstanceOrder) -> InstanceStatus {
+    let status = |phase| InstanceStatus::new(order.generation, phase);
+    if order.desired != DesiredState::Running {
+        return status(InstancePhase::Exited(report(ExitStatus::Signal(9))));
+    }
+    let (spec, since) = (order.spec.as_ref().unwrap(), TimeMs(1_700_000_000_000));
+    let Some(code) = spec.env.get("EXIT") else {
+        return status(InstancePhase::Running { since });
+    };
+    let last = report(ExitStatus::Code(code.parse().unwrap()));
+    if !spec.restart.allows_restart(code != "0", 0) {
+        return status(InstancePhase::Exited(last));
+    }
+    let retry_at = since.after(Millis(1_000));
+    InstanceStatus {
+        restarts: 1,
+        ..status(InstancePhase::Backoff { last, retry_at })
     }
 }
 
@@ -228,6 +239,7 @@ impl FakeNode {
                 let text = format!("output of {} attempt {}\n", task.index, task.attempt);
                 (text.into_bytes(), true)
             }
+            LogOf::Instance(id) => (format!("output of {id}\n").into_bytes(), true),
             LogOf::Exec(sandbox, exec) => {
                 let execs = self.execs.lock().unwrap();
                 let found = execs.get(&(*sandbox, exec.clone()));

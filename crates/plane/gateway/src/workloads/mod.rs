@@ -1,0 +1,158 @@
+//! Handlers for `/workloads`. A name refers to the request's namespace, as for secrets and volumes.
+
+mod apply;
+mod explain;
+pub(crate) mod logs;
+mod status;
+mod view;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{Role, WorkloadState, WorkloadView};
+use prism_spec::InstanceSpec;
+use prism_state::{Command, State, Visibility, WorkloadRecord};
+use prism_types::{Reason, Rejection, WorkloadId, nearest};
+
+use crate::api_error::{Answered, ApiError};
+use crate::api_request::ApiRequest;
+use crate::app::App;
+use crate::list::{Filter, cursor, limit, page, tag};
+use crate::{answer, idempotency, watch};
+
+pub(crate) use apply::apply;
+pub(crate) use explain::{explain, explanation};
+pub(crate) use view::view;
+
+/// Every workload with the spec of its current revision.
+pub(crate) fn with_specs(state: &State) -> impl Iterator<Item = (&WorkloadRecord, &InstanceSpec)> {
+    state
+        .workloads()
+        .filter_map(|record| Some((record, &**state.workload_spec(record.id)?)))
+}
+
+fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
+    let record = state.workload(text.parse().ok()?)?;
+    visibility.sees(&record.namespace).then_some(record.id)
+}
+
+/// Looks up an ID or name in all visible namespaces, for routes that take any type of resource.
+pub(crate) fn search(
+    state: &State,
+    text: &str,
+    visibility: &Visibility,
+) -> Result<Option<WorkloadId>, Rejection> {
+    match state.find_workload(text, visibility) {
+        Err(error) if error.reason == Reason::NotFound => Ok(None),
+        found => found.map(|record| Some(record.id)),
+    }
+}
+
+/// The workload in the request's path.
+async fn id_of(app: &App, request: &ApiRequest) -> Answered<WorkloadId> {
+    let (text, visibility) = (request.param("name")?, request.visibility());
+    if let Some(id) = app.control.read(|s| with_id(s, text, &visibility)).await {
+        return Ok(id);
+    }
+    let namespace = app.namespace(request).await?;
+    let find = |s: &State| {
+        let name = text.parse::<prism_types::Name>().ok();
+        if let Some(record) = name.and_then(|name| s.workload_named(&namespace, &name)) {
+            return Ok(record.id);
+        }
+        let message = format!("there is no workload {text:?} in namespace {namespace}");
+        let mut visible = s.workloads().filter(|w| visibility.sees(&w.namespace));
+        if let Some(other) = visible.find(|w| w.name.as_str() == text) {
+            let hint = format!("did you mean --namespace {}?", other.namespace);
+            return Err(ApiError::not_found(format!("{message}; {hint}")));
+        }
+        let others = s.workloads().filter(|w| w.namespace == namespace);
+        Err(ApiError::not_found(message).nearest(nearest(text, others.map(|w| w.name.as_str()))))
+    };
+    app.control.read(find).await
+}
+
+fn removed(id: WorkloadId) -> ApiError {
+    ApiError::not_found(format!("workload {id} no longer exists"))
+}
+
+/// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
+async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> Answered<WorkloadView> {
+    let shows_spec = request
+        .caller
+        .as_ref()
+        .is_some_and(|caller| caller.role.satisfies(Role::Submitter));
+    let read = |s: &State| {
+        let mut found = view(s, id)?;
+        if shows_spec {
+            found.spec = view::spec(s, id);
+        }
+        Some(found)
+    };
+    let mut found = app.control.read(read).await.ok_or_else(|| removed(id))?;
+    explain::add_placement(app, &mut found).await;
+    Ok(found)
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let (filter, limit) = (Filter::of(request)?, limit(request)?);
+    let tag = tag(request, "wl", "asc");
+    let last: Option<WorkloadId> = cursor(request, &tag)?;
+    let name = request.query.text("name");
+    let is_ascending = request.query.text("order") == Some("asc");
+    let read = |s: &State| {
+        let mut ids: Vec<WorkloadId> = with_specs(s)
+            .filter(|(w, spec)| filter.takes(&spec.labels, &w.namespace))
+            .filter(|(w, _)| filter.created.has(Some(w.created)) && filter.takes_owner(s, w.id.0))
+            .filter(|(w, _)| name.is_none_or(|name| name == w.name.as_str()))
+            .map(|(w, _)| w.id)
+            .filter(|id| last.is_none_or(|last| if is_ascending { *id > last } else { *id < last }))
+            .collect();
+        if !is_ascending {
+            ids.reverse();
+        }
+        ids.into_iter()
+            .filter_map(|id| view(s, id))
+            .filter(|w| request.query.takes_state(w.status.as_str()))
+            .take(limit + 1)
+            .collect()
+    };
+    let items: Vec<WorkloadView> = app.control.read(read).await;
+    answer::json(&page(items, limit, &tag, |w| w.id.to_string()))
+}
+
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = id_of(app, request).await?;
+    if let Some(limit) = request.query.duration("wait") {
+        let is_settled = |s: &State| {
+            s.workload(id)
+                .is_none_or(|w| status::summarize(s, w).state.is_settled())
+        };
+        watch::until(app, request, (id.0, limit), is_settled).await?;
+    }
+    answer::json(&detailed_view(app, request, id).await?)
+}
+
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+    let id = id_of(app, request).await?;
+    let mut last = app
+        .control
+        .read(|s| view(s, id))
+        .await
+        .ok_or_else(|| removed(id))?;
+    if idempotency::is_repeat(app, request).await? && last.status != WorkloadState::Deleting {
+        let message = format!(
+            "workload {} was deleted, and a new one has its name",
+            last.name
+        );
+        return Err(ApiError::not_found(message));
+    }
+    // The workload can be gone before the response or a webhook message is built.
+    last.status = WorkloadState::Deleting;
+    (last.ready, last.up_to_date, last.reason, last.message) = (0, 0, None, None);
+    last.instances = Vec::new();
+    app.removed_workloads.keep(id.0, last.clone());
+    app.propose(request, Command::DeleteWorkload { id }).await?;
+    answer::json(&app.control.read(|s| view(s, id)).await.unwrap_or(last))
+}

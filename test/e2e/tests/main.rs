@@ -45,4 +45,6 @@ mod surface;
 mod sweep_killed;
 mod sweeps;
 mod tls;
+mod upgrade;
 mod vault;
+mod workloads;

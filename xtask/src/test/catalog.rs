@@ -62,12 +62,17 @@ impl TestRun {
             (
                 "prism-e2e",
                 "cluster_example" | "cohort" | "gossip" | "ipv6" | "members" | "operations"
-                | "recovery" | "rotation" | "servers" | "slow_members" | "vault",
+                | "recovery" | "rotation" | "servers" | "slow_members" | "upgrade" | "vault",
             ) => Suite::Cluster,
             ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
             ("prism-image" | "prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
             _ => Suite::Unit,
         }
+    }
+
+    /// Whether this run starts the released binaries.
+    pub fn needs_released(&self) -> bool {
+        self.program.package == "prism-e2e" && self.module() == "upgrade"
     }
 
     /// Whether to repeat this run as an ordinary user. Protocols and storage do not depend on the account.
@@ -85,6 +90,7 @@ impl TestRun {
             "surface",
             "sweep_killed",
             "sweeps",
+            "workloads",
         ];
         self.suite() == Suite::Sandbox || MODULES.contains(&self.module())
     }

@@ -8,6 +8,7 @@ mod host;
 pub mod machines;
 mod options;
 mod readme;
+mod released;
 mod report;
 mod runner;
 mod session;

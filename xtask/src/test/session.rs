@@ -48,6 +48,8 @@ pub struct Session<'a> {
     pub slots: TestSlots,
     /// Copies of the programs and examples that every account can read.
     pub stage: PathBuf,
+    /// The directory of the released binaries, if a selected test needs them.
+    pub released: Option<PathBuf>,
     built: Option<Built>,
     scratch: PathBuf,
     directories: AtomicUsize,
@@ -65,6 +67,7 @@ impl<'a> Session<'a> {
             runs: Vec::new(),
             slots: TestSlots::for_host(),
             stage: scratch.join("stage"),
+            released: None,
             built: None,
             scratch,
             directories: AtomicUsize::new(0),
@@ -89,6 +92,9 @@ impl<'a> Session<'a> {
         let built = build::read(&output)?;
         self.runs = catalog::select(self.repo, &built.tests, self.options)?;
         self.fill_stage(&built)?;
+        if self.options.has_group("cluster") && self.runs.iter().any(TestRun::needs_released) {
+            self.released = Some(super::released::binaries(self)?);
+        }
         self.built = Some(built);
         Ok(Outcome::empty())
     }

@@ -9,6 +9,7 @@ use crate::exit::Failure;
 use crate::verb::job::JobCommand;
 use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
+use crate::verb::workload::WorkloadCommand;
 
 /// Whether it does nothing but print what comes.
 pub fn follows(command: &Command) -> bool {
@@ -17,6 +18,7 @@ pub fn follows(command: &Command) -> bool {
         Command::Job(JobCommand::Logs(args)) => args.follows(),
         Command::Job(JobCommand::Results(args)) => args.follow,
         Command::Sandbox(SandboxCommand::Logs { follow, .. }) => *follow,
+        Command::Workload(WorkloadCommand::Logs(args)) => args.follow,
         _ => false,
     }
 }
@@ -28,7 +30,9 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Doctor(_)
         | Command::Job(JobCommand::Wait(_) | JobCommand::Submit(_))
         | Command::Sweep(SweepCommand::Run(_)) => true,
-        Command::Job(_) | Command::Sweep(_) | Command::Node(_) => command.about().changes,
+        Command::Job(_) | Command::Sweep(_) | Command::Node(_) | Command::Workload(_) => {
+            command.about().changes
+        }
         _ => false,
     }
 }

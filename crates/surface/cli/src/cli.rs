@@ -27,6 +27,7 @@ Examples:
   prismctl job submit job.yaml --wait        submit a job and wait for it
   prismctl sandbox create --name box         create a sandbox
   prismctl sandbox exec box -- python3 -c 'print(6*7)'
+  prismctl workload apply web.yaml           keep a service running
   prismctl doctor                            check this machine's setup
 
 Exit codes:
@@ -85,6 +86,9 @@ pub enum Command {
     /// Create sandboxes, run commands in them and copy files
     #[command(subcommand)]
     Sandbox(verb::sandbox::SandboxCommand),
+    /// Deploy and manage long-running services
+    #[command(subcommand)]
+    Workload(verb::workload::WorkloadCommand),
     /// Pull, load, list and remove container images
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
@@ -112,7 +116,7 @@ pub enum Command {
     Info(verb::info::InfoArgs),
     /// Print or follow the event log
     Events(verb::events::EventsArgs),
-    /// Explain the state of a job, task, sandbox or node, or an error code
+    /// Explain the state of a job, task, sandbox, workload or node, or an error code
     Explain(verb::explain::ExplainArgs),
     /// Check this machine's setup and report missing features
     Doctor(verb::doctor::DoctorArgs),
@@ -141,6 +145,7 @@ impl Command {
             Self::Job(c) => ("job", true, c.about()),
             Self::Sweep(c) => ("sweep", true, c.about()),
             Self::Sandbox(c) => ("sandbox", true, c.about()),
+            Self::Workload(c) => ("workload", true, c.about()),
             Self::Image(c) => {
                 let load = !matches!(c, verb::image::ImageCommand::Ls(_));
                 ("image", true, (None, load))
@@ -212,7 +217,9 @@ impl Cli {
 /// What other tools call ours, the likeliest first.
 const ELSEWHERE: &[(&str, &[&str])] = &[
     ("add", &["create"]),
+    ("create", &["apply"]),
     ("delete", &["rm", "cancel"]),
+    ("deploy", &["apply"]),
     ("describe", &["get", "info"]),
     ("inspect", &["get", "info"]),
     ("kill", &["cancel", "rm"]),
@@ -302,6 +309,12 @@ mod tests {
         "sandbox snapshot box",
         "sandbox logs box",
         "sandbox rm box",
+        "workload apply web.yaml --time-limit 30s",
+        "workload apply - --detach",
+        "workload ls --watch",
+        "workload get web --watch",
+        "workload logs web -f --slot 1",
+        "workload rm web api",
         "image load ./x.tar --name x",
         "image ls",
         "node ls",

@@ -272,12 +272,18 @@ fn is_meant_here(
     Ok(are_all_here)
 }
 
-fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
-    match (globals.typed_timeout(), &mut command) {
+/// Passes an explicit `--timeout` to the subcommands that wait.
+fn pass_timeout(command: &mut Command, globals: &Globals, out: &Out) {
+    match (globals.typed_timeout(), command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
+        (Some(limit), Command::Workload(command)) => command.limit(limit),
         _ => {}
     }
+}
+
+fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
+    pass_timeout(&mut command, globals, out);
     if let Some(namespace) = &globals.namespace {
         verb::run::work_in(namespace);
     }
@@ -371,6 +377,7 @@ async fn carry_out(command: Command, server: &Server, out: &Out) -> Done {
         Command::Job(command) => verb::job::run(command, server, out).await,
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
+        Command::Workload(command) => verb::workload::run(command, server, out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
         Command::Volume(command) => verb::volume::run(command, server, out).await,
         Command::Webhook(command) => verb::webhook::run(command, server, out).await,

@@ -133,6 +133,15 @@ impl Server {
         self
     }
 
+    /// The same connection, working in another namespace.
+    #[must_use]
+    pub fn in_namespace(&self, namespace: &prism_types::Name) -> Self {
+        let mut server = self.clone();
+        server.client = server.client.within(Some(namespace.as_str()));
+        server.target.namespace = Some(namespace.clone());
+        server
+    }
+
     /// The typed client, for streams and files.
     pub const fn client(&self) -> &Client {
         &self.client

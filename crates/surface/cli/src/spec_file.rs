@@ -22,6 +22,17 @@ const STDIN: &str = "standard input";
 /// # Errors
 /// When it cannot be read, or is wrong: with line and field.
 pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
+    read_with(path, parse)
+}
+
+/// Like [`document`], with a parser that takes the file's name and contents.
+///
+/// # Errors
+/// If the file cannot be read or parsed.
+pub fn read_with<T>(
+    path: &Path,
+    parse: impl FnOnce(&str, &[u8]) -> Result<T, Failure>,
+) -> Result<(T, PathBuf), Failure> {
     if path.as_os_str() == "-" {
         let bytes = at_most(crate::stdio::stdin(), limits::DOCUMENT_MAX as u64)
             .map_err(|e| Failure::file(format!("cannot read standard input: {e}")))?;
@@ -48,7 +59,7 @@ pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
 
 /// What may be meant by a path that is no file.
 fn meant(path: &Path) -> String {
-    let inside = ["job.yaml", "sweep.yaml"]
+    let inside = ["job.yaml", "sweep.yaml", "workload.yaml"]
         .map(|name| path.join(name))
         .into_iter()
         .find(|file| file.is_file());

@@ -47,3 +47,10 @@ fn every_example_is_valid() {
     }
     assert!(found >= 4, "found {found} examples");
 }
+
+#[test]
+fn the_service_example_is_valid() {
+    let bytes = include_bytes!("../../../../examples/service/workload.yaml");
+    let spec = prism_spec::parse_workload_file("workload.yaml", bytes).unwrap();
+    assert_eq!(spec.name.as_str(), "web");
+}

@@ -20,6 +20,7 @@ mod sweeps;
 mod tls;
 mod transport;
 mod url;
+mod workloads;
 
 pub use access::{Events, EventsQuery};
 pub use channel::Channel;
@@ -36,6 +37,7 @@ pub use stream::{ByteStream, EventStream, Lines};
 pub use sweeps::Sweeps;
 pub use tls::{Security, pin};
 pub use transport::Client;
+pub use workloads::Workloads;
 
 /// What a call answers.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;

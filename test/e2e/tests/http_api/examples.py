@@ -16,7 +16,8 @@ for path in sorted(paths, key=lambda path: "drain" in path):
             if "{exec}" in path:
                 terminal = {"argv": ["sleep", "600"], "tty": {"rows": 9, "columns": 9}}
                 names["exec"] = session.post(api + "/sandboxes/box/exec", json=terminal).json()["id"]
-            url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name="it", exec=names.get("exec"))
+            name = body["example"]["workload"] if "/workloads/" in path else "it"
+            url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name=name, exec=names.get("exec"))
             answer = session.request(method, url, json=body["example"])
             if not answer.ok:
                 print(operation["operationId"], answer.text)

@@ -332,10 +332,14 @@ pub fn columns() -> usize {
 fn paint(cell: &str) -> Option<&'static str> {
     match cell {
         "HEALTHY" | "COMPLETED" | "ok" => Some("\x1b[32m"),
-        "RUNNING" | "ASSIGNED" | "STARTING" => Some("\x1b[36m"),
-        "SUSPECT" | "RETRYING" | "PARTIALLY_COMPLETED" | "CORDONED" | "degraded" => {
-            Some("\x1b[33m")
-        }
+        "RUNNING" | "ASSIGNED" | "UPDATING" | "STARTING" => Some("\x1b[36m"),
+        "SUSPECT"
+        | "DEGRADED"
+        | "RESTARTING"
+        | "RETRYING"
+        | "PARTIALLY_COMPLETED"
+        | "CORDONED"
+        | "degraded" => Some("\x1b[33m"),
         "FAILED" | "OFFLINE" | "LOST" | "failed" | "missing" | "unreachable" => Some("\x1b[31m"),
         _ => None,
     }

@@ -24,7 +24,7 @@ pub struct EventsArgs {
     /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub follow: bool,
-    /// Show only events about this ID
+    /// Show only events about this ID or name
     #[arg(long, value_name = "ID")]
     subject: Option<String>,
     /// Filter by kind (job.completed) or family (job); `audit` requires the admin role

@@ -14,7 +14,7 @@ use crate::output::{Column, Format, Out, Table, human, text};
 use crate::server::{Server, typed};
 use prism_client::{Ask, with_candidate_causes};
 
-/// Explain the state of a job, task, sandbox or node, or an error code.
+/// Explain the state of a job, task, sandbox, workload or node, or an error code.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -23,7 +23,7 @@ Examples:
   prismctl explain PRISM-T003                      # what does this code mean?
   prismctl explain out_of_memory                   # look up a code by name")]
 pub struct ExplainArgs {
-    /// Job, task (JOB.INDEX), sandbox, node, error code (PRISM-T003) or error name (out_of_memory)
+    /// Job, task (JOB.INDEX), sandbox, workload, node, error code (PRISM-T003) or error name (out_of_memory)
     subject: String,
 }
 
@@ -197,7 +197,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &Out) -> Done {
         out.table(&t)?;
         note_causes(&e, server, out).await;
     }
-    if matches!(e.status.as_str(), "FAILED" | "PARTIALLY_COMPLETED") {
+    if e.kind != "workload" && matches!(e.status.as_str(), "FAILED" | "PARTIALLY_COMPLETED") {
         note_missing_to(args.job(), server, out).await;
     }
     Ok(Exit::Ok)

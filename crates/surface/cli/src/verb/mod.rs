@@ -26,3 +26,4 @@ pub mod sweep;
 pub mod token;
 pub mod volume;
 pub mod webhook;
+pub mod workload;

@@ -346,7 +346,11 @@ pub async fn copy(
     .await
 }
 
-async fn copy_to(
+/// Like [`copy`], but passes the output to `write`.
+///
+/// # Errors
+/// If the request or `write` fails.
+pub async fn copy_to(
     out: &Out,
     write: &mut impl AsyncFnMut(&[u8]) -> Result<(), Failure>,
     query: &mut LogsQuery,

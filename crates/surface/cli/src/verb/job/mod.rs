@@ -25,7 +25,7 @@ use crate::listing::{ListArgs, show};
 use crate::output::{Column, Out, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
-pub(crate) use logs::{MixedAttempts, copy, follow_output};
+pub(crate) use logs::{MixedAttempts, copy, copy_to, follow_output};
 pub use missing_results::Gaps;
 pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 pub use remove::{RemoveArgs, remove, remove_here};

@@ -1,0 +1,127 @@
+//! Tests `prismctl workload` against real nodes.
+
+use prism_e2e::{Leftovers, Place, Server};
+
+/// `apply FIELDS [FLAGS]` applies the workload `web`. `$nap` is a command that no other test runs.
+const HELPERS: &str = r#"export PRISM_PRESSURE_THRESHOLD=1
+wl() { prismctl workload "$@"; }
+apply() { echo "{workload: web, resources: {memory: 32Mi}, grace: 1s, $1}" | wl apply - "${@:2}"; }
+logs() { wl logs web "$@" 2>&1; }
+nap="sleep 600.$$"
+naps() { pgrep -xf "$nap"; }
+"#;
+
+fn script(lines: &str) -> String {
+    format!("{}{HELPERS}{lines}", include_str!("operations/machines.sh"))
+}
+
+fn on_one_node(lines: &str) {
+    let server = Server::start();
+    server.bash(&script(lines));
+    server.place.assert_no_panic();
+}
+
+/// Starts the server `s1`, which becomes the current context.
+fn in_cluster(lines: &str) {
+    let start = "short_timeouts; first; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1";
+    Place::new().bash(&script(&format!("{start}\n{lines}")));
+}
+
+#[test]
+fn a_workload_is_applied_updated_and_removed_without_leftovers() {
+    let mut server = Server::start();
+    server.bash(&script(
+        r#"version() { apply "command: 'echo out $1; echo err $1 >&2; exec $nap'"; }
+says 'created \(revision 1\)' version 1; before=$(naps)
+says 'unchanged \(revision 1\)' version 1; same "$(naps)" "$before"
+says '^web +RUNNING +1/1' wl ls; same "$(logs)" $'out 1\nerr 1'
+says 'updated \(revision 2\)' version 2; lacks "^$before$" naps; same "$(logs)" $'out 2\nerr 2'
+says RUNNING prismctl explain web; says workload.updated prismctl events --subject web"#,
+    ));
+    let mut leftovers = Leftovers::default();
+    leftovers.note(&server.place);
+    server.ctl(&["workload", "rm", "web"]).expect(0);
+    server.ctl(&["workload", "get", "web"]).expect(1);
+    server.stop().expect(0);
+    leftovers.assert_none(&server.place);
+}
+
+#[test]
+fn followed_logs_cover_replicas_restarts_and_replacements() {
+    on_one_node(
+        r#"apply "replicas: 2, command: 'echo one; exec $nap'"
+wl logs web -f > followed & follower=$!
+soon says '^2$' grep -c one followed; kill $(naps); soon says '^4$' grep -c one followed
+apply "replicas: 2, command: 'echo two; exec $nap'"; soon says '^2$' grep -c two followed
+same "$(logs --slot 1)" two; wl rm web; wait $follower
+same "$(sort followed | xargs)" '[0] one [0] one [0] two [1] one [1] one [1] two'"#,
+    );
+}
+
+#[test]
+fn a_crashing_program_fails_the_apply_and_restarts_with_backoff() {
+    on_one_node(
+        r#"ends 1 apply "command: 'echo starting; echo no database >&2; exit 7'" 2> error
+says '^  starting' cat error; says '^  no database' cat error
+soon says 'RESTARTING +unchecked +[3-9] .*next start at' wl get web
+[ "$(logs | grep -c starting)" -ge 3 ]; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_broken_revision_leaves_the_working_one_running() {
+    on_one_node(
+        r#"apply "command: exec $nap"; before=$(naps)
+fails 'revision 1 is still running' apply 'command: exit 1'; same "$(naps)" "$before"; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_failed_health_check_restarts_the_instance() {
+    on_one_node(
+        r#"mkdir -m 755 flags; touch flags/ok
+check='health: {command: test -e /flags/ok, interval: 100ms}'
+apply "command: exec $nap, volumes: ['flags:/flags:ro'], $check"; before=$(naps)
+rm flags/ok; soon lacks "^$before$" naps; touch flags/ok
+soon says 'RUNNING +healthy +[1-9]' wl get web; wl rm web"#,
+    );
+}
+
+#[test]
+fn the_namespace_flag_overrides_the_file() {
+    on_one_node(
+        r#"prismctl namespace create a; prismctl namespace create b
+apply "namespace: a, command: exec $nap" --namespace b
+ends 1 wl get web --namespace a; wl rm web --namespace b"#,
+    );
+}
+
+#[test]
+fn apply_reports_why_an_instance_is_pending() {
+    in_cluster(
+        r#"prismctl node cordon s1; ends 124 apply "command: exec $nap" --queue --time-limit 100ms
+apply "command: exec $nap" --queue 2> notes & applying=$!
+soon grep 'waiting: .*cordon' notes; prismctl node uncordon s1; wait $applying; wl rm web"#,
+    );
+}
+
+#[test]
+fn an_instance_keeps_its_process_when_prismd_is_killed() {
+    in_cluster(
+        r#"up() { apply "command: 'echo up; exec $nap'"; }
+up; before=$(naps); crash s1; serve s1; soon logs; says unchanged up
+same "$(naps)" "$before"; same "$(logs)" up
+kill $before; soon says 'RUNNING +unchecked +1 ' wl get web
+wl rm web; ends 1 naps"#,
+    );
+}
+
+#[test]
+fn an_instance_moves_off_a_lost_node_and_the_old_copy_stops_on_its_return() {
+    in_cluster(
+        r#"worker s1 w1; prismctl node cordon s1; apply "command: exec $nap"; old=$(naps)
+prismctl node uncordon s1; crash w1
+soon says 'RUNNING .* s1 ' wl get web; soon says '^2$' pgrep -cxf "$nap"; new=$(naps | grep -vx $old)
+start w1 --role=worker; soon lacks "^$old$" naps; same "$(naps)" "$new"; wl rm web"#,
+    );
+}

@@ -10,6 +10,7 @@ const RINGS: &[&str] = &[
     "crates/core/",
     "crates/contract/",
     "crates/engine/",
+    "crates/driver/",
     "crates/plane/",
     "crates/surface/",
 ];
@@ -30,6 +31,7 @@ const WITHIN: &[(&str, &[&str])] = &[
         &["prism-types", "prism-spec", "prism-state"],
     ),
     ("prism-runtime-kit", &["prism-runtime"]),
+    ("prism-driver", &["prism-runtime"]),
     ("prism-store-kit", &["prism-store"]),
     ("prism-image", &["prism-sys", "prism-faults"]),
     (
@@ -63,6 +65,11 @@ const WITHIN: &[(&str, &[&str])] = &[
 /// Lower, but still not for them: (who, whom, why).
 const NEVER: &[(&str, &[&str], &str)] = &[
     (
+        "crates/driver/",
+        &["prism-state", "prism-scheduler", "prism-protocol"],
+        "a driver knows neither decisions nor the wire",
+    ),
+    (
         "crates/contract/",
         &["prism-state", "prism-scheduler"],
         "an interface knows words and specs, not decisions",
@@ -84,6 +91,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
             "prism-scheduler",
             "prism-image",
             "prism-sandbox",
+            "prism-driver-native",
             "prism-raft",
             "prism-etcd",
             "prism-vault",
@@ -97,6 +105,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         &[
             "prism-image",
             "prism-sandbox",
+            "prism-driver-native",
             "prism-raft",
             "prism-etcd",
             "prism-vault",
@@ -109,6 +118,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         &[
             "prism-image",
             "prism-sandbox",
+            "prism-driver-native",
             "prism-raft",
             "prism-etcd",
             "prism-vault",

@@ -5,11 +5,15 @@
 
 pub mod byte_string;
 mod files;
+mod inode_placement;
+mod own_group;
 mod readers;
 pub mod sealed;
 mod volume;
 
 pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, PULLED, Saved};
+pub use inode_placement::each_apart;
+pub use own_group::make_own;
 pub use prism_types::BootMs;
 pub use readers::{first_wanted, readers_file, readers_text};
 pub use volume::Volume;
@@ -17,7 +21,7 @@ pub use volume::Volume;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use prism_types::{Bytes, Env, MilliCpu, Millis, RunId, RunReport, TimeMs};
+use prism_types::{Bytes, Env, MilliCpu, Millis, Resources, RunId, RunReport, TimeMs};
 use serde::{Deserialize, Serialize};
 
 /// Source of a run's root file system.
@@ -49,6 +53,11 @@ pub enum Scratch {
     },
 }
 
+impl Scratch {
+    /// The size limit of a disk-backed run that requests none.
+    pub const DEFAULT_DISK: Bytes = Bytes::mib(10 << 10);
+}
+
 /// Isolation level of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Isolation {
@@ -76,6 +85,25 @@ pub struct Limits {
     pub timeout: Option<Millis>,
     /// Bytes retained per output stream. Older output is dropped in whole segments.
     pub log_bytes: u64,
+}
+
+impl Limits {
+    /// The smallest memory limit. Not even a shell starts with less.
+    pub const MIN_MEMORY: Bytes = Bytes::mib(8);
+
+    /// The limits for a spec's resources, without a timeout.
+    pub fn new(resources: &Resources, pids: u32, log_bytes: u64) -> Self {
+        Self {
+            cpu: resources.cpu,
+            memory: resources.memory.max(Self::MIN_MEMORY),
+            pids,
+            // Databases ask for this many. The daemon's own limit caps it.
+            nofile: 65_536,
+            io_bytes_per_s: 0,
+            timeout: None,
+            log_bytes,
+        }
+    }
 }
 
 /// A file that is put into the run's working directory before it starts.

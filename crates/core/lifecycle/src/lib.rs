@@ -10,9 +10,10 @@
 //!   the runs that the drivers know. Do not pass an unreachable driver's runs as missing.
 //! - **Time.** Send [`Input::Tick`] at [`InstanceManager::next_wake`]. Keep stepping without a
 //!   session, so that restarts survive a partition. Stop stepping before shutting down a driver.
-//! - **Journal.** Begin effects in order, and write a `Save` before the effects that follow it. If
-//!   the `Save` before a `Start` fails, complete the `Start` with that error. Repair other failed
-//!   writes later from [`InstanceManager::records`].
+//! - **Journal.** Begin effects in order, and write a `Save` before the effects that follow it.
+//!   An executor that sends [`Input::Prepared`] before each first run may skip the records that fail
+//!   [`SavedInstance::needs_write`]. Fail a first `Start` whose record cannot be written, and repair
+//!   other failed writes later.
 //! - **Operations.** Answer each `Start`, `Stop`, `Release` and `Destroy` with exactly one
 //!   [`Input::Completed`], even after a panic. An instance has at most one operation in flight. All
 //!   but `Start` must be idempotent, and are retried until they succeed.

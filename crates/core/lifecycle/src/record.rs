@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use prism_spec::{ImageRef, InstanceSpec, SandboxSpec};
+use prism_spec::{ImageRef, InstanceSpec, RestartMode, SandboxSpec};
 use prism_types::{DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, TimeMs};
 use serde::{Deserialize, Serialize};
 
-/// The journal record of an instance. Encode it with [`prism_types::named`].
+/// The journal record of an instance. Encode it with field names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedInstance {
     /// The instance.
@@ -94,10 +94,41 @@ impl SavedInstance {
         !self.phase.as_ref().is_some_and(InstancePhase::is_final)
     }
 
+    /// Whether a run has started and not yet exited.
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Some(InstancePhase::Running { .. }))
+    }
+
+    /// The pinned image, or the spec's if none is pinned.
+    pub fn image(&self) -> &ImageRef {
+        self.pinned_image.as_ref().unwrap_or(self.spec.image())
+    }
+
+    /// Whether the journal needs this record, given the record of the previous `Save`. Skipping the
+    /// others leaves two writes for a sandbox that is created and deleted.
+    pub fn needs_write(&self, previous: Option<&Self>) -> bool {
+        if self.spec.restart.policy != RestartMode::Never {
+            return true;
+        }
+        // Without a disk there is nothing to recover, and the leader repeats its order.
+        let Some(previous) = previous.filter(|previous| previous.has_disk) else {
+            return self.has_disk;
+        };
+        // Recovery repeats a deletion from its beginning.
+        if [previous.desired, self.desired] == [DesiredState::Deleted; 2] {
+            return false;
+        }
+        // Recovery learns of a start from the driver.
+        let mut recovered = previous.clone();
+        if previous.phase.is_none() && self.is_running() {
+            recovered.phase.clone_from(&self.phase);
+        }
+        *self != recovered
+    }
+
     /// Whether the current run has failed its health check.
     pub(crate) fn is_unhealthy(&self) -> bool {
-        self.health == Health::Unhealthy
-            && matches!(self.phase, Some(InstancePhase::Running { .. }))
+        self.health == Health::Unhealthy && self.is_running()
     }
 
     pub(crate) fn reset_health(&mut self) {

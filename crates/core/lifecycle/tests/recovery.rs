@@ -1,6 +1,6 @@
 //! Daemon restarts and reboots.
 
-use prism_lifecycle::{Effect, ExecAdmission, SavedInstance};
+use prism_lifecycle::{Effect, ExecAdmission, Input, SavedInstance};
 use prism_types::DesiredState::{Deleted, Running, Stopped};
 use prism_types::{Health, InstancePhase};
 
@@ -105,4 +105,25 @@ fn a_run_without_a_record_is_removed() {
     node.journal = None;
     node.restart_daemon();
     assert_eq!(node.effects.last(), Some(&Effect::RemoveOrphan(ID)));
+}
+
+#[test]
+fn a_sandbox_is_written_when_it_gets_a_disk_and_when_it_is_deleted() {
+    let mut node = TestNode::new(sandbox());
+    node.order(1, Running);
+    node.step(Input::Prepared {
+        id: ID,
+        pinned_image: None,
+    });
+    node.settle();
+    node.apply(2, Deleted);
+    let (mut previous, mut written) = (None, Vec::new());
+    for effect in &node.effects {
+        if let Effect::Save(record) = effect
+            && record.needs_write(previous.replace(record))
+        {
+            written.push((record.desired, record.has_disk));
+        }
+    }
+    assert_eq!(written, [(Running, true), (Deleted, true)]);
 }

@@ -56,6 +56,8 @@ pub struct NodeConfig {
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::Offers,
+    /// Drivers for custom kinds, in addition to the built-in drivers.
+    pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
     pub cache_dir: Option<PathBuf>,
     /// Whether tasks run as plain processes where no sandbox can be made.
@@ -103,6 +105,7 @@ impl NodeConfig {
             allow_plain: false,
             cors_origins: Vec::new(),
             offers: prism_worker::Offers::default(),
+            extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,
             is_brief: false,

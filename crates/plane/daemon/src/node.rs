@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_control::{ControlError, LeaderState, Seats};
+use prism_driver::Driver;
+use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_faults::point;
 use prism_gateway::{Gateway, GatewayConfig};
 use prism_gossip::mdns::Announcement;
@@ -357,7 +359,7 @@ pub(crate) fn open_worker(
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
     let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
-    prism_worker::make_own(&images)
+    prism_runtime::make_own(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
     let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
     let files = Arc::new(files);
@@ -370,8 +372,6 @@ pub(crate) fn open_worker(
     settings.offers = config.offers.clone();
     settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
     settings.allow_plain = config.allow_plain;
-    settings.sandboxes_in_memory = config.sandboxes_in_memory;
-    settings.makes_ahead = !config.is_brief;
     if config.plain_instead {
         settings.plain_instead = PlainInstead::All;
         settings.passes_own_env = true;
@@ -381,21 +381,37 @@ pub(crate) fn open_worker(
     settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
     settings.logs_total = LOGS_TOTAL;
     let mut opened = None;
-    let worker = Worker::open(settings, files.clone(), |sink| {
+    let worker = Worker::open_with_drivers(settings, files.clone(), |sink| {
+        let (router, sink) = EventRouter::new(sink);
         let mut settings = prism_sandbox::Config::new(data.join("supervisor"), sink);
         if !config.runs_end_with_node {
             settings.stay = prism_sandbox::Stay::Longer;
         }
         ProcessRuntime::retire_idle(&data.join("supervisor"));
         let runtime = ProcessRuntime::open(settings)?;
-        let changed = runtime.capabilities().into_iter();
+        let capabilities = runtime.capabilities();
+        let changed = capabilities.iter();
         for found in changed.filter(|found| found.name.starts_with("same-")) {
             tracing::warn!("{}; {}", found.found, found.lost);
         }
         opened = Some(runtime.clone());
         let runtime: Arc<dyn Runtime> = runtime;
         files.attach(runtime.clone());
-        Ok(runtime)
+        if !runtime.supports_workloads() {
+            tracing::warn!(
+                "this node keeps the previous release's supervisor for its running work, and cannot run `process` workloads; restart prismd when the node is idle"
+            );
+        }
+        let lacks_disks = prism_worker::lacking(&capabilities) == PlainInstead::WithDisk;
+        let native = NativeConfig {
+            data_dir: data.join("worker"),
+            in_memory: config.sandboxes_in_memory && lacks_disks,
+            precreate_disks: !config.is_brief,
+        };
+        let native = NativeDriver::open(native, runtime.clone(), files.clone(), router)?;
+        let mut drivers: Vec<Arc<dyn Driver>> = vec![Arc::new(native)];
+        drivers.extend(config.extra_drivers.iter().cloned());
+        Ok((runtime, drivers))
     });
     let worker = worker.map_err(NodeError::Worker)?;
     let runtime = opened.expect("a worker that opened has its runtime");

@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes as Blob;
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
 use prism_runtime::{Opened, RuntimeError};
-use prism_types::{Endpoint, InstanceId, Reason, Rejection, RunId};
+use prism_types::{Endpoint, InstanceId, Reason, Rejection};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::launch;
 use crate::service::{rejection, running};
 use crate::session::Shared;
 
@@ -43,7 +42,7 @@ impl Channel {
     }
 }
 
-/// By sandbox and number. A sandbox that ever had one stays until it is removed.
+/// By sandbox and number.
 #[derive(Default)]
 pub(crate) struct Channels(Mutex<BTreeMap<InstanceId, BTreeMap<u64, Channel>>>);
 
@@ -54,16 +53,10 @@ impl Channels {
 
     /// Closes those of a sandbox that is over.
     pub(crate) fn close_all(&self, sandbox: InstanceId) {
-        let open = self.lock().get_mut(&sandbox).map(std::mem::take);
+        let open = self.lock().remove(&sandbox);
         open.into_iter()
             .flatten()
             .for_each(|(_, channel)| drop(channel.close()));
-    }
-
-    /// Forgets a sandbox, and says whether it ever had one.
-    pub(crate) fn forget(&self, sandbox: InstanceId) -> bool {
-        self.close_all(sandbox);
-        self.lock().remove(&sandbox).is_some()
     }
 
     /// Closes those whose client has gone.
@@ -112,7 +105,7 @@ impl Channels {
     }
 
     fn is_full(&self, sandbox: InstanceId) -> bool {
-        self.lock().entry(sandbox).or_default().len() >= OPEN_MAX
+        self.lock().get(&sandbox).map_or(0, BTreeMap::len) >= OPEN_MAX
     }
 
     fn add(
@@ -241,7 +234,7 @@ pub(crate) async fn call(
 }
 
 fn open(shared: &Shared, sandbox: InstanceId, to: Endpoint) -> Result<ChannelAnswer, NodeError> {
-    let spec = running(shared, sandbox)?;
+    let spec = running(shared, sandbox)?.spec;
     if shared.channels.is_full(sandbox) {
         return Err(Rejection::retryable(
             Reason::Overloaded,
@@ -250,15 +243,14 @@ fn open(shared: &Shared, sandbox: InstanceId, to: Endpoint) -> Result<ChannelAns
             ),
         ));
     }
-    let run = RunId::sandbox(sandbox);
-    let disk = launch::scratch_and_limit(&shared.config.data_dir, &run, &spec);
+    let files = shared.drivers.files(&spec).map_err(rejection)?;
     let listens = match to {
         Endpoint::Listen(port) => Some(port),
         _ => None,
     };
     shared.channels.add(
         sandbox,
-        shared.files.open(&run, to, disk).map_err(rejection)?,
+        files.open_channel(sandbox, &spec, to).map_err(rejection)?,
         listens,
     )
 }

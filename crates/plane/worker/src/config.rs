@@ -48,8 +48,6 @@ pub struct Config {
     pub files_on_disk: bool,
     /// Whether a task at its limit is refused memory rather than killed. The worker finds out by itself.
     pub refuses_memory: bool,
-    /// Whether sandboxes have their files in memory where the disk can carry none: for a node whose work ends with it.
-    pub sandboxes_in_memory: bool,
     /// Memory in use, as a share of all, above which nothing new is started (0 to 1). Default 0.8.
     pub pressure_memory: f64,
     /// Disk in use, as a share of all, above which nothing new is started (0 to 1). Default 0.95: a laptop's disk is often
@@ -63,10 +61,7 @@ pub struct Config {
     pub grace: Millis,
     /// Time between heartbeats.
     pub heartbeat: Millis,
-    /// Whether scratch directories of sandboxes are made ahead, since they come in bursts. Not worth it for a node that is there for one
-    /// run.
-    pub makes_ahead: bool,
-    /// Most sandboxes on this node.
+    /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
 }
 
@@ -88,14 +83,12 @@ impl Config {
             passes_own_env: false,
             files_on_disk: false,
             refuses_memory: false,
-            sandboxes_in_memory: false,
             pressure_memory: 0.8,
             pressure_disk: 0.95,
             log_bytes: 16 << 20,
             logs_total: Bytes(4 << 30),
             grace: prism_types::GRACE,
             heartbeat: Millis(2_000),
-            makes_ahead: true,
             sandboxes_max: 20_000,
         }
     }

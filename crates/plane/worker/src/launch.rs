@@ -1,4 +1,4 @@
-//! Converts task and sandbox specs to runtime launch requests.
+//! Converts task specs to runtime launch requests.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -8,20 +8,10 @@ use prism_runtime::{
     BootMs, HostFiles, Image, InlineFile, Isolation, Launch, Limits, Program, RuntimeError,
     Scratch, Volume,
 };
-use prism_spec::{
-    ImageRef, IsolationSpec, JobSpec, SandboxSpec, TaskCommand, VolumeSpec, of_its_share,
-};
+use prism_spec::{ImageRef, IsolationSpec, JobSpec, TaskCommand, VolumeSpec};
 use prism_types::{Bytes, Env, InstanceId, JobId, Resources, RunId, TaskRef};
 
 use crate::{Config, PlainInstead, inputs};
-
-/// Smallest memory limit: below it not even a shell starts.
-const MEMORY_MIN: Bytes = Bytes::mib(8);
-/// What a sandbox may write to disk when it does not say, as its files are always there, for snapshots; and a task whose files are there
-/// though it asked for no disk.
-pub(crate) const UNASKED_DISK: Bytes = Bytes::mib(10 << 10);
-/// Open files per process, or as many as the server may have: databases and merges ask for so many.
-const NOFILE: u32 = 65_536;
 
 /// Without `TMPDIR`, `rm -r $TMPDIR/*` would reach the volumes; a plain process gets a folder of its own from the runtime. Open MPI takes
 /// root of a sandbox for that of the machine.
@@ -69,18 +59,6 @@ fn image(files: &dyn HostFiles, image: &ImageRef) -> Result<ImageAndEnv, Runtime
     }
 }
 
-fn limits(config: &Config, resources: &Resources, pids: u32) -> Limits {
-    Limits {
-        cpu: resources.cpu,
-        memory: resources.memory.max(MEMORY_MIN),
-        pids,
-        nofile: NOFILE,
-        io_bytes_per_s: 0,
-        timeout: None,
-        log_bytes: config.log_bytes,
-    }
-}
-
 /// What a task's machine is called inside.
 fn hostname(spec: &JobSpec, index: u32) -> String {
     let mut name = format!("{}-{index}", spec.name);
@@ -117,9 +95,11 @@ fn scratch_of(
     isolation: Isolation,
     has_outputs: bool,
 ) -> Scratch {
-    let memory = given.memory.max(MEMORY_MIN);
+    let memory = given.memory.max(Limits::MIN_MEMORY);
     let bytes = match (isolation, given.disk) {
-        (Isolation::Sandboxed, Bytes(0)) if config.files_on_disk || has_outputs => UNASKED_DISK,
+        (Isolation::Sandboxed, Bytes(0)) if config.files_on_disk || has_outputs => {
+            Scratch::DEFAULT_DISK
+        }
         (Isolation::Sandboxed, Bytes(0)) => return Scratch::Memory { bytes: memory },
         // Without a number a plain process writes as much as it may, on the person's own disk.
         (_, disk) => disk,
@@ -269,131 +249,11 @@ pub(crate) fn task(
         limits: Limits {
             // The time of a beam is none for what comes after all of them.
             timeout: spec.timeout.filter(|_| !(spec.time_counts && is_aggregate)),
-            ..limits(config, resources, spec.pids)
+            ..Limits::new(resources, spec.pids, config.log_bytes)
         },
         hostname: hostname(spec, task.index),
         id,
         lanes,
         lease,
     })
-}
-
-/// Why nothing can be done that needs a sandbox's files on disk.
-pub(crate) const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
-
-/// Where a sandbox's files are, and how many bytes they may take.
-pub(crate) fn scratch_and_limit(
-    data_dir: &Path,
-    run: &RunId,
-    spec: &SandboxSpec,
-) -> (PathBuf, u64) {
-    (scratch(data_dir, run), disk_of(spec).0)
-}
-
-/// What a sandbox may write.
-pub(crate) fn disk_of(spec: &SandboxSpec) -> Bytes {
-    match spec.resources.disk {
-        Bytes(0) => UNASKED_DISK,
-        bytes => bytes,
-    }
-}
-
-/// What to launch for a sandbox.
-pub(crate) fn sandbox(
-    config: &Config,
-    files: &dyn HostFiles,
-    id: InstanceId,
-    spec: &SandboxSpec,
-) -> Result<Launch, RuntimeError> {
-    let run = RunId::sandbox(id);
-    let (image, _) = image(files, &spec.image)?;
-    Ok(Launch {
-        isolation: Isolation::Sandboxed,
-        image,
-        layers: Vec::new(),
-        volumes: Vec::new(),
-        devices: Vec::new(),
-        network: None,
-        scratch: match config.sandboxes_in_memory {
-            true => Scratch::Memory {
-                bytes: disk_of(spec).min(Bytes(spec.resources.memory.max(MEMORY_MIN).0 / 2)),
-            },
-            false => Scratch::Disk {
-                dir: scratch(&config.data_dir, &run),
-                bytes: disk_of(spec),
-            },
-        },
-        program: None,
-        files: Vec::new(),
-        limits: limits(config, &spec.resources, spec.pids),
-        hostname: spec
-            .name
-            .as_ref()
-            .map_or_else(|| "sandbox".to_owned(), ToString::to_string),
-        logs: exec_logs(&config.data_dir, id, "init"),
-        id: run,
-        lanes: 0,
-        lease: None,
-    })
-}
-
-/// The environment of an exec: a path and a home, then what the image and the sandbox set, then what the caller sets.
-pub(crate) fn exec_env(
-    shared: &crate::session::Shared,
-    id: InstanceId,
-    spec: &SandboxSpec,
-    own: Vec<(String, String)>,
-    has_user: bool,
-) -> Result<Env, RuntimeError> {
-    let mut env = Env::from_iter([
-        ("PATH", prism_spec::TASK_PATH),
-        ("HOME", "/root"),
-        ("USER", "root"),
-        ("LANG", "C.UTF-8"),
-        ("PYTHONUNBUFFERED", "1"),
-    ]);
-    let disk = spec.resources.disk.0;
-    env.extend(of_its_share(spec.resources.cpu));
-    env.extend(for_local_git(&spec.image));
-    env.extend((disk > 0).then_some((prism_types::DISK_VARIABLE, disk)));
-    env.extend(image(&*shared.files, &spec.image)?.1);
-    if has_user {
-        // Another user's are looked up inside.
-        env.remove("HOME");
-        env.remove("USER");
-    }
-    env.extend(&spec.env);
-    let secrets = crate::staging::secrets::variables(&shared.config, id.0, &spec.attached);
-    env.extend(
-        secrets
-            .map_err(|e| {
-                RuntimeError::Unavailable(format!(
-                    "cannot read the sandbox's secrets: {e}; stop the sandbox and start it again"
-                ))
-            })?
-            .iter(),
-    );
-    if !spec.resources.gpu.is_none() {
-        shared.gpus.variables(
-            &RunId::sandbox(id),
-            (Isolation::Sandboxed, spec.image != ImageRef::Host),
-            &mut env,
-        );
-    }
-    env.extend(own);
-    if let Some(path) = env.get("PATH")
-        && !path.split(':').any(|dir| dir == prism_runtime::TOOLS)
-    {
-        env.set("PATH", format!("{}:{path}", prism_runtime::TOOLS));
-    }
-    Ok(env)
-}
-
-/// A git that was built into `/usr/local` does not look into `/etc`, where a sandbox lets its users share their repositories.
-fn for_local_git(image: &ImageRef) -> Option<(String, String)> {
-    static IS_THERE: LazyLock<bool> = LazyLock::new(|| {
-        Path::new("/usr/local/bin/git").exists() && !Path::new("/usr/local/etc/gitconfig").exists()
-    });
-    let told = || ("GIT_CONFIG_SYSTEM".to_owned(), "/etc/gitconfig".to_owned());
-    (*image == ImageRef::Host && *IS_THERE).then(told)
 }

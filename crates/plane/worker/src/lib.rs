@@ -1,6 +1,7 @@
 //! The worker runs what the control plane assigns to this node. The session loop ([`Worker::run`])
 //! owns the queue and receives runtime events; file I/O uses blocking threads. [`Worker::service`]
-//! serves the gateway and shares only the sandbox and exec tables.
+//! serves the gateway and shares the instance table. Instances run through drivers, on a thread
+//! that needs no session.
 
 #![forbid(unsafe_code)]
 
@@ -10,8 +11,8 @@ mod config;
 mod cpu_time;
 mod disk;
 mod facts;
-mod inode_placement;
 mod inputs;
+mod instances;
 mod journal;
 mod launch;
 mod lease;
@@ -26,8 +27,6 @@ mod queue;
 mod redact;
 mod replaced;
 mod retention;
-mod sandboxes;
-mod scratch;
 mod service;
 mod session;
 mod staging;
@@ -37,5 +36,4 @@ pub use config::{Config, PlainInstead};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
 pub use offers::Offers;
-pub use scratch::make_own;
 pub use session::{Worker, WorkerError};

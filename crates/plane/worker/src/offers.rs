@@ -44,7 +44,7 @@ pub(crate) fn labels(shared: &Shared) -> Labels {
     labels
 }
 
-/// The offers to advertise: the result of the last [`look`], plus GPUs and managed volumes.
+/// The offers to advertise: the result of the last [`look`], plus GPUs, managed volumes and kinds.
 pub(crate) fn current(shared: &Shared) -> NodeOffers {
     let present = shared
         .present
@@ -55,6 +55,7 @@ pub(crate) fn current(shared: &Shared) -> NodeOffers {
     NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
         managed_volumes: crate::staging::volumes::list(&shared.config),
+        kinds: shared.drivers.offered_kinds(),
         ..present
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use prism_protocol::{Chunk, Stream};
-use prism_types::JobId;
+use prism_types::{Id, JobId};
 
 use crate::{Config, logs};
 
@@ -46,7 +46,12 @@ fn escaped(text: &str) -> [String; 7] {
 
 impl Redactor {
     pub(crate) fn of(config: &Config, job: JobId) -> Self {
-        let values = crate::staging::secrets::values(config, job.0);
+        Self::of_owner(config, job.0)
+    }
+
+    /// For a job or an instance.
+    pub(crate) fn of_owner(config: &Config, owner: Id) -> Self {
+        let values = crate::staging::secrets::values(config, owner);
         let lines = values.iter().flat_map(|value| {
             value
                 .strip_prefix(b"\xef\xbb\xbf")

@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
 
+use prism_driver::{Entry, EntryKind, ExecCommand, ExecFacet, FilesFacet};
+use prism_lifecycle::SavedInstance;
 use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind,
     LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
 };
-use prism_runtime::{Entry, EntryKind, Exec, Program, RuntimeError};
-use prism_types::{FailureCause, InstanceId, Millis, Reason, Rejection, RunId};
+use prism_runtime::RuntimeError;
+use prism_spec::InstanceSpec;
+use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
-use crate::launch;
-use crate::sandboxes::{ExecRecord, Phase};
+use crate::instances::{ExecRecord, base_command};
 use crate::session::{Shared, now};
 
 mod changes;
@@ -24,7 +26,7 @@ mod followers;
 mod output;
 mod snapshots;
 
-pub(crate) use snapshots::{snapshot_file, snapshot_image, sweep_snapshots};
+pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
 
 /// How long an exec may take to be started before the answer says that it is not known.
 const START_WAIT: Duration = Duration::from_secs(30);
@@ -109,11 +111,12 @@ impl Service {
     fn inside<T: Send + 'static>(
         &self,
         sandbox: InstanceId,
-        work: impl FnOnce(&Shared, &RunId) -> Result<T, RuntimeError> + Send + 'static,
+        work: impl FnOnce(&dyn FilesFacet, &InstanceSpec) -> Result<T, RuntimeError> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, NodeError>> {
         self.blocking(move |shared| {
-            running(shared, sandbox)?;
-            work(shared, &RunId::sandbox(sandbox)).map_err(rejection)
+            let spec = running(shared, sandbox)?.spec;
+            let files = shared.drivers.files(&spec).map_err(rejection)?;
+            work(files, &spec).map_err(rejection)
         })
     }
 
@@ -131,9 +134,8 @@ impl Service {
             {
                 return Ok(known);
             }
-            running(&shared, sandbox)?;
-            let run = RunId::exec(sandbox, &request.id)
-                .map_err(|e| Rejection::new(Reason::Invalid, format!("exec id: {e}")))?;
+            let record = running(&shared, sandbox)?;
+            let facet = shared.drivers.exec(&record.spec).map_err(rejection)?;
             let added = shared.table.add_exec(sandbox, &request, now());
             let (new, receiver) = added
                 .map_err(|e| disk_error("save the exec record", &e))?
@@ -152,7 +154,9 @@ impl Service {
                     ))
                 };
             }
-            launch_exec(&shared, sandbox, run, request)?;
+            exec_command(&shared, &record, request)
+                .and_then(|command| facet.spawn(sandbox, &record.spec, command))
+                .map_err(rejection)?;
             Ok(receiver)
         };
         let mut receiver = tokio::task::spawn_blocking(work).await.map_err(|e| {
@@ -180,14 +184,11 @@ fn gone(sandbox: InstanceId) -> NodeError {
     )
 }
 
-pub(crate) fn running(
-    shared: &Shared,
-    sandbox: InstanceId,
-) -> Result<prism_spec::SandboxSpec, NodeError> {
+pub(crate) fn running(shared: &Shared, sandbox: InstanceId) -> Result<SavedInstance, NodeError> {
     match shared.table.get(sandbox) {
-        Some((spec, Some(_))) => Ok(spec),
-        Some(_) if !shared.table.holds(sandbox) => Err(gone(sandbox)),
-        Some((_, None)) => Err(Rejection::retryable(
+        Some(record) if record.is_running() => Ok(record),
+        Some(record) if !record.is_active() => Err(gone(sandbox)),
+        Some(_) => Err(Rejection::retryable(
             Reason::WrongState,
             format!("sandbox {sandbox} is still starting"),
         )),
@@ -246,34 +247,19 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
     Ok(())
 }
 
-fn launch_exec(
+fn exec_command(
     shared: &Shared,
-    sandbox: InstanceId,
-    run: RunId,
+    record: &SavedInstance,
     request: ExecRequest,
-) -> Result<(), NodeError> {
-    let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
-    let has_user = prism_types::split_user(&request.argv).0.is_some();
-    let mut env =
-        launch::exec_env(shared, sandbox, &spec, request.env, has_user).map_err(rejection)?;
-    if request.tty.is_some() {
-        env.set_default("TERM", "xterm");
-    }
-    let exec = Exec {
-        id: run,
-        inside: RunId::sandbox(sandbox),
-        program: Program {
-            argv: request.argv,
-            env,
-            cwd: request.cwd.unwrap_or_else(|| "/work".to_owned()),
-            stdin: request.stdin,
-            tty: request.tty,
-        },
+) -> Result<ExecCommand, RuntimeError> {
+    Ok(ExecCommand {
+        env: request.env,
+        cwd: request.cwd,
+        stdin: request.stdin,
+        tty: request.tty,
         timeout: request.timeout_ms.map(Millis),
-        logs: launch::exec_logs(&shared.config.data_dir, sandbox, &request.id),
-        log_bytes: shared.config.log_bytes,
-    };
-    shared.runtime.exec(exec).map_err(rejection)
+        ..base_command(shared, record, request.id, request.argv)?
+    })
 }
 
 type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
@@ -325,8 +311,7 @@ impl NodeRpc for Service {
             loop {
                 let (exec, data) = (exec.clone(), data.clone());
                 let taken = self.blocking(move |s| {
-                    let run = exec_run(sandbox, &exec)?;
-                    Ok(s.runtime.input(&run, &data, eof))
+                    Ok(exec_facet(s, sandbox, &exec)?.input(sandbox, &exec, &data, eof))
                 });
                 match taken.await? {
                     // The program has yet to read what it was sent before.
@@ -341,8 +326,8 @@ impl NodeRpc for Service {
 
     fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> Answer<'_, ()> {
         self.blocking(move |s| {
-            s.runtime
-                .signal(&exec_run(sandbox, &exec)?, signal)
+            exec_facet(s, sandbox, &exec)?
+                .signal(sandbox, &exec, signal)
                 .map_err(rejection)
         })
     }
@@ -355,8 +340,8 @@ impl NodeRpc for Service {
         columns: u16,
     ) -> Answer<'_, ()> {
         self.blocking(move |s| {
-            s.runtime
-                .resize(&exec_run(sandbox, &exec)?, rows, columns)
+            exec_facet(s, sandbox, &exec)?
+                .resize(sandbox, &exec, rows, columns)
                 .map_err(rejection)
         })
     }
@@ -379,8 +364,8 @@ impl NodeRpc for Service {
         offset: u64,
         max: usize,
     ) -> Answer<'_, Chunk> {
-        self.inside(sandbox, move |s, id| {
-            let (data, end) = s.files.read(id, &path, offset, max)?;
+        self.inside(sandbox, move |files, _| {
+            let (data, end) = files.read(sandbox, &path, offset, max)?;
             Ok(Chunk {
                 offset,
                 data: Blob::from(data),
@@ -396,33 +381,29 @@ impl NodeRpc for Service {
         data: Blob,
         mode: u32,
     ) -> Answer<'_, ()> {
-        self.blocking(move |s| {
-            let (spec, id) = (running(s, sandbox)?, RunId::sandbox(sandbox));
-            let before = s.files.stat(&id, &path).map_or(0, |old| old.size);
-            if let more @ 1.. = (data.len() as u64).saturating_sub(before) {
-                let disk = launch::scratch_and_limit(&s.config.data_dir, &id, &spec);
-                s.files.take_room(disk, more).map_err(rejection)?;
-            }
-            s.files.write(&id, &path, &data, mode).map_err(rejection)
+        self.inside(sandbox, move |files, spec| {
+            files.write(sandbox, spec, &path, &data, mode)
         })
     }
 
     fn file_list(&self, sandbox: InstanceId, path: String) -> Answer<'_, Vec<FileEntry>> {
-        self.inside(sandbox, move |s, id| {
-            Ok(s.files.list(id, &path)?.into_iter().map(entry).collect())
+        self.inside(sandbox, move |files, _| {
+            Ok(files.list(sandbox, &path)?.into_iter().map(entry).collect())
         })
     }
 
     fn file_stat(&self, sandbox: InstanceId, path: String) -> Answer<'_, FileEntry> {
-        self.inside(sandbox, move |s, id| s.files.stat(id, &path).map(entry))
+        self.inside(sandbox, move |files, _| {
+            files.stat(sandbox, &path).map(entry)
+        })
     }
 
     fn file_mkdir(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
-        self.inside(sandbox, move |s, id| s.files.mkdir(id, &path))
+        self.inside(sandbox, move |files, _| files.mkdir(sandbox, &path))
     }
 
     fn file_remove(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
-        self.inside(sandbox, move |s, id| s.files.remove(id, &path))
+        self.inside(sandbox, move |files, _| files.remove(sandbox, &path))
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> Answer<'_, SnapshotInfo> {
@@ -455,10 +436,18 @@ impl NodeRpc for Service {
 
     fn is_stopped(&self, sandbox: InstanceId) -> Answer<'_, bool> {
         self.blocking(move |s| {
-            let scratch = launch::scratch(&s.config.data_dir, &RunId::sandbox(sandbox));
-            match s.table.phase(sandbox) {
-                Some(Phase::Live) => Ok(false),
-                Some(Phase::Stopped) if scratch.exists() => Ok(true),
+            let has_disk = |spec: &InstanceSpec| {
+                s.drivers
+                    .files(spec)
+                    .is_ok_and(|files| files.has_disk(sandbox))
+            };
+            match s
+                .table
+                .get(sandbox)
+                .filter(|record| record.desired != DesiredState::Deleted)
+            {
+                Some(record) if record.is_active() => Ok(false),
+                Some(record) if record.has_disk && has_disk(&record.spec) => Ok(true),
                 _ => Err(not_found(format!(
                     "the files of sandbox {sandbox} are not on its node any more"
                 ))),
@@ -493,6 +482,12 @@ impl NodeRpc for Service {
     }
 }
 
-fn exec_run(sandbox: InstanceId, exec: &str) -> Result<RunId, NodeError> {
-    RunId::exec(sandbox, exec).map_err(|e| Rejection::new(Reason::Invalid, e.to_string()))
+fn exec_facet<'a>(
+    shared: &'a Shared,
+    sandbox: InstanceId,
+    exec: &str,
+) -> Result<&'a dyn ExecFacet, NodeError> {
+    let record = shared.table.get(sandbox);
+    let record = record.ok_or_else(|| not_found(format!("exec {exec} is not running")))?;
+    shared.drivers.exec(&record.spec).map_err(rejection)
 }

@@ -6,21 +6,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_driver::Driver;
 use prism_faults::point;
 use prism_protocol::resume::Told;
 use prism_protocol::{BoxFuture, NodeRpc, ToWorker, WorkerEnd};
-use prism_runtime::{EventSink, HostFiles, Observed, RunEvent, Runtime, RuntimeError};
+use prism_runtime::{
+    EventSink, HostFiles, Observed, RunEvent, Runtime, RuntimeError, each_apart, make_own,
+};
 use prism_spec::JobSpec;
 use prism_types::{JobId, RunId, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::facts::{self, Meter};
-use crate::inode_placement::each_apart;
+use crate::instances::{DriverSet, ExecutorHandle, InstanceTable};
 use crate::lease::{Lease, boot_now};
 use crate::queue::Queue;
-use crate::sandboxes::Table;
-use crate::scratch::Spares;
 use crate::{Config, PlainInstead, retention, service, staging};
 
 mod events;
@@ -28,15 +29,14 @@ mod greeting;
 mod kept_logs;
 mod orders;
 mod reports;
-mod restores;
-mod sandboxes;
 mod staged;
 
 use reports::Reports;
-use restores::Restores;
 
-/// Batches of events that the runtime may be ahead of the loop.
-const EVENT_QUEUE: usize = 256;
+/// Batches of events that the runtime may be ahead of the loop. Nobody reads them between sessions,
+/// and a full queue would also block the events of instances. The limit therefore exceeds two events
+/// for each task that a runtime can hold.
+const EVENT_QUEUE: usize = 1 << 20;
 /// Tasks launched in one batch.
 const LAUNCH_BATCH: usize = 512;
 /// How often a busy node measures its rate and looks at the output of its beams.
@@ -85,12 +85,12 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) files: Arc<dyn HostFiles>,
-    pub(crate) table: Table,
-    pub(crate) spares: Spares,
+    pub(crate) table: InstanceTable,
+    pub(crate) drivers: DriverSet,
     pub(crate) gpus: staging::gpus::Gpus,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) wants: staging::wants::Wants,
-    pub(crate) readers: crate::sandboxes::Readers,
+    pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Told when its images or volumes have changed.
     pub(crate) offers_changed: tokio::sync::Notify,
@@ -101,6 +101,9 @@ pub(crate) struct Shared {
     /// Tasks that wait or run here: their output is not at its end.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }
+
+/// The runtime for tasks and the drivers for instances.
+type NodeEngines = (Arc<dyn Runtime>, Vec<Arc<dyn Driver>>);
 
 /// A node's worker.
 pub struct Worker {
@@ -116,15 +119,10 @@ pub struct Worker {
     unrecorded_failures: BTreeSet<TaskRef>,
     reports: Reports,
     logs: kept_logs::KeptLogs,
-    restores: Restores,
     staging: staged::Staging,
     lease: Lease,
     /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
     unwanted: BTreeSet<TaskRef>,
-    /// Sandboxes that were not to run as the session began, until it is said whose files stay.
-    unclaimed: BTreeSet<prism_types::InstanceId>,
-    /// Whether some of them were not named then.
-    has_unknown: bool,
     /// Those that held as this session began.
     limits: facts::Limits,
     /// As it was told last: `doctor` finds the node of a machine by it.
@@ -141,6 +139,8 @@ pub struct Worker {
     look_again: Option<Instant>,
     /// What was held as the session began, until the control plane has said what of it is not wanted.
     told: Option<Told>,
+    /// Dropped after `staging`, which fails the requests that its starts are waiting for.
+    instances: ExecutorHandle,
 }
 
 impl std::fmt::Debug for Worker {
@@ -174,7 +174,6 @@ fn adapt(config: &mut Config, runtime: &dyn Runtime) {
     if config.plain_instead != PlainInstead::None {
         config.plain_instead = facts::lacking(&capabilities);
     }
-    config.sandboxes_in_memory &= facts::lacking(&capabilities) == PlainInstead::WithDisk;
     config.refuses_memory = facts::lacks_groups(&capabilities);
     config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
 }
@@ -183,7 +182,7 @@ fn make_directories(config: &Config) -> Result<(), WorkerError> {
     for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
         let path = config.data_dir.join(name);
         point!("worker.dirs.before_make")
-            .and_then(|()| crate::scratch::make_own(&path))
+            .and_then(|()| make_own(&path))
             .and_then(|()| each_apart(&path))
             .and_then(|()| point!("worker.dirs.after_make"))
             .map_err(|e| directory_error(&path, e))?;
@@ -196,33 +195,43 @@ fn make_directories(config: &Config) -> Result<(), WorkerError> {
 }
 
 impl Worker {
+    /// Opens a worker without drivers, which runs only tasks.
+    ///
+    /// # Errors
+    /// As [`Worker::open_with_drivers`].
+    pub fn open(
+        config: Config,
+        files: Arc<dyn HostFiles>,
+        runtime: impl FnOnce(EventSink) -> Result<Arc<dyn Runtime>, RuntimeError>,
+    ) -> Result<Self, WorkerError> {
+        Self::open_with_drivers(config, files, |sink| Ok((runtime(sink)?, Vec::new())))
+    }
+
     /// Opens a worker over its directory: finds what runs, removes what a crash left over.
+    /// From then on it restarts and probes instances, until it is shut down or dropped.
     ///
     /// # Errors
     /// When a directory cannot be made, or the runtime does not start.
-    pub fn open(
+    pub fn open_with_drivers(
         mut config: Config,
         files: Arc<dyn HostFiles>,
-        runtime: impl FnOnce(EventSink) -> Result<Arc<dyn Runtime>, RuntimeError>,
+        engines: impl FnOnce(EventSink) -> Result<NodeEngines, RuntimeError>,
     ) -> Result<Self, WorkerError> {
         make_directories(&config)?;
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let sink: EventSink = Box::new(move |batch| {
-            // Full: the runtime waits, and what runs waits with it only when its pipes are full too.
             let _gone_at_shutdown = sender.blocking_send(batch);
         });
         let limits = facts::Limits::read();
-        let runtime = runtime(sink).map_err(WorkerError::Runtime)?;
+        let (runtime, drivers) = engines(sink).map_err(WorkerError::Runtime)?;
         // Before anything is taken for a leftover.
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
         adapt(&mut config, &*runtime);
         let table = config.data_dir.join("sandboxes");
-        let table = Table::load(&table).map_err(|e| match e.kind() {
+        let table = InstanceTable::load(&table).map_err(|e| match e.kind() {
             io::ErrorKind::InvalidData => WorkerError::Damaged(e),
             _ => directory_error(&table, e),
         })?;
-        let spares = config.data_dir.join("spares");
-        let spares = Spares::open(spares.clone()).map_err(|e| directory_error(&spares, e))?;
         let _then_untested = std::fs::File::create(config.data_dir.join(facts::WRITABLE));
         let meter = Meter::new(
             &config.data_dir,
@@ -238,15 +247,19 @@ impl Worker {
             runtime,
             files,
             table,
-            spares,
-            readers: crate::sandboxes::Readers::default(),
+            drivers: DriverSet::new(drivers),
+            readers: crate::instances::Readers::default(),
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
             present: Default::default(),
             task_ended: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
         });
-        let worker = Self {
+        crate::offers::look(&shared);
+        Self::remove_leftovers(&shared, &observed)
+            .map_err(|e| directory_error(&shared.config.data_dir, e))?;
+        Ok(Self {
+            instances: ExecutorHandle::start(shared.clone()).map_err(WorkerError::Runtime)?,
             reports: Reports::new(shared.clone()),
             shared,
             events,
@@ -258,12 +271,9 @@ impl Worker {
             look_again: None,
             told: None,
             logs: kept_logs::KeptLogs::new(),
-            restores: Restores::new(),
             staging,
             lease: Lease::default(),
             unwanted: BTreeSet::new(),
-            unclaimed: BTreeSet::new(),
-            has_unknown: false,
             limits,
             hostname: crate::facts::hostname(),
             group: None,
@@ -271,12 +281,7 @@ impl Worker {
             granted: None,
             meter,
             pressure: false,
-        };
-        crate::offers::look(&worker.shared);
-        worker
-            .remove_leftovers(&observed)
-            .map_err(|e| directory_error(&worker.shared.config.data_dir, e))?;
-        Ok(worker)
+        })
     }
 
     /// Removes the secrets of a node all of whose runs have ended with it.
@@ -290,22 +295,27 @@ impl Worker {
     }
 
     /// Removes scratch directories and half-written inputs that belong to nothing that lives or is kept.
-    fn remove_leftovers(&self, observed: &[Observed]) -> io::Result<()> {
+    fn remove_leftovers(shared: &Shared, observed: &[Observed]) -> io::Result<()> {
         let live: BTreeSet<String> = observed
             .iter()
             .filter(|o| o.exited.is_none())
             .map(|o| o.id.as_str().to_owned())
             .collect();
-        let data = &self.shared.config.data_dir;
-        let discard = |dir: &Path| self.shared.files.discard(dir).map_err(io::Error::other);
+        let data = &shared.config.data_dir;
+        let discard = |dir: &Path| shared.files.discard(dir).map_err(io::Error::other);
         let tasks = || observed.iter().filter_map(|o| o.id.as_task());
-        self.shared.gpus.keep_only(|run| live.contains(run));
+        let claims = shared
+            .table
+            .select(|r| r.is_active().then(|| RunId::sandbox(r.id)));
+        shared.gpus.keep_only(|run| {
+            live.contains(run) || claims.iter().any(|claim| claim.as_str() == run)
+        });
         let is_held = |id| {
             tasks().any(|task| task.job.0 == id)
-                || live.contains(RunId::sandbox(prism_types::InstanceId(id)).as_str())
+                || shared.table.is_active(prism_types::InstanceId(id))
         };
-        staging::secrets::keep_only(self.shared.config.node, is_held);
-        let store = staging::store(&self.shared.config);
+        staging::secrets::keep_only(shared.config.node, is_held);
+        let store = staging::store(&shared.config);
         let _next_time = store
             .0
             .exists()
@@ -313,13 +323,11 @@ impl Worker {
         let mut wanted = live.clone();
         // What has ended meanwhile has its outputs there.
         wanted.extend(tasks().map(|task| RunId::task(task).to_string()));
-        wanted.extend(
-            self.shared
-                .table
-                .ids()
-                .into_iter()
-                .map(|id| RunId::sandbox(id).as_str().to_owned()),
-        );
+        // Drivers remove the leftovers of instances.
+        for entry in std::fs::read_dir(data.join("scratch"))? {
+            let run = RunId::new(entry?.file_name().to_string_lossy()).ok();
+            wanted.extend(run.filter(RunId::is_instance).map(|run| run.to_string()));
+        }
         let mut removed = retention::keep_only(&data.join("scratch"), &wanted, discard)?;
         let jobs = live
             .iter()
@@ -330,11 +338,6 @@ impl Worker {
             |dir| std::fs::remove_dir_all(dir),
         )?;
         removed += service::sweep_snapshots(data)?;
-        for id in self.shared.table.ids() {
-            if !live.contains(RunId::sandbox(id).as_str()) {
-                self.shared.table.over(id);
-            }
-        }
         if removed > 0 {
             tracing::info!(removed, "removed files left by a previous run");
         }
@@ -342,15 +345,15 @@ impl Worker {
     }
 
     /// Serves one session until the control plane goes away or `shutdown` is asked for. What runs goes on running.
+    /// After a shutdown the worker serves no further session.
     pub fn run(&mut self, mut end: WorkerEnd, shutdown: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let shared = self.shared.clone();
             shared.channels.close_interrupted();
-            if shared.config.makes_ahead {
-                let ahead = shared.clone();
-                tokio::task::spawn_blocking(move || ahead.spares.fill(&*ahead.files));
-            }
-            match self.opening(end.resumes) {
+            let Some((holdings, mut statuses)) = self.instances.open_session().await else {
+                return self.instances.assert_alive();
+            };
+            match self.opening(end.resumes, holdings) {
                 Ok(greeting) => self.reports.open(greeting),
                 Err(e) => {
                     tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
@@ -382,7 +385,10 @@ impl Worker {
                     }
                     Some(batch) = self.events.recv() => self.on_events(batch),
                     Some(news) = self.staging.next() => self.on_staging(news),
-                    Some(done) = self.restores.next() => self.on_restored(done),
+                    status = statuses.next() => {
+                        let Some(status) = status else { break };
+                        self.reports.push(status);
+                    }
                     Some(done) = self.reports.collected() => self.reports.on_collected(done),
                     permit = end.to_control.reserve(), if self.reports.pending() => {
                         let Ok(permit) = permit else { break };
@@ -462,10 +468,7 @@ impl Worker {
         self.keep_logs();
         self.count_volumes();
         self.look_at_offers();
-        self.remove_long_unknown();
         self.shared.channels.sweep();
-        self.shared.table.sweep();
-        self.shared.table.sync();
     }
 
     /// Asks for more time for what may run once only, if any of that is here.
@@ -481,7 +484,11 @@ impl Worker {
         let mut readings = self.meter.last();
         readings.running = running;
         readings.waiting = waiting;
-        readings.sandboxes = u32::try_from(self.shared.table.ids().len()).unwrap_or(u32::MAX);
+        let sandboxes = self
+            .shared
+            .table
+            .select(|r| (r.is_active() && r.spec.is_sandbox()).then_some(()));
+        readings.sandboxes = u32::try_from(sandboxes.len()).unwrap_or(u32::MAX);
         let credits = if readings.pressure {
             0
         } else {

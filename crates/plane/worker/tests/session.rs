@@ -6,13 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use prism_driver::Driver;
+use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_protocol::{AssignedTask, ControlEnd, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, RunEvent};
 use prism_runtime_kit::{NoFiles, Script};
-use prism_spec::{JobSpec, parse_file, parse_sandbox_wire};
+use prism_spec::{
+    InstanceOrder, InstanceSpec, JobSpec, parse_file, parse_sandbox_wire, parse_workload_file,
+};
 use prism_types::{
-    ExitStatus, InstanceId, JobId, LEASE_KILL, Millis, Name, NodeId, RunId, RunReport, StopCause,
-    TaskRef, TimeMs,
+    DesiredState, ExitStatus, InstanceId, JobId, LEASE_KILL, Millis, Name, NodeId, RunId,
+    RunReport, StopCause, TaskRef, TimeMs,
 };
 use prism_worker::{Config, Worker, WorkerError};
 use tokio_util::sync::CancellationToken;
@@ -50,8 +54,21 @@ fn open(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Result<Worker, Work
     let name = "n1".parse::<Name>().unwrap();
     let mut config = Config::new(NodeId::new(1, 1), name, dir.to_owned());
     config.heartbeat = Millis(heartbeat);
-    let from = script.clone();
-    Worker::open(config, Arc::new(NoFiles), |sink| Ok(from.runtime(sink)))
+    Worker::open_with_drivers(config, Arc::new(NoFiles), |sink| {
+        let (router, sink) = EventRouter::new(sink);
+        let (runtime, config) = (script.runtime(sink), NativeConfig::new(dir.to_owned()));
+        let native = NativeDriver::open(config, runtime.clone(), Arc::new(NoFiles), router)?;
+        Ok((runtime, vec![Arc::new(native) as Arc<dyn Driver>]))
+    })
+}
+
+fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
+    ToWorker::Apply(vec![InstanceOrder {
+        id,
+        generation: 1,
+        desired: DesiredState::Running,
+        spec: Some(spec),
+    }])
 }
 
 async fn eventually(what: &str, mut is: impl FnMut() -> bool) {
@@ -98,7 +115,7 @@ async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
     let say = |message| control.to_worker.try_send(message).unwrap();
     say(ToWorker::Desired {
         tasks: Vec::new(),
-        sandboxes: Vec::new(),
+        instances: Vec::new(),
     });
     say(ToWorker::Job(Box::new(JobBundle {
         job,
@@ -194,7 +211,7 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
     let say = |message| orders.try_send(message).unwrap();
     let wanted = |tasks| ToWorker::Desired {
         tasks,
-        sandboxes: Vec::new(),
+        instances: Vec::new(),
     };
     say(wanted(Vec::new()));
     say(ToWorker::Job(Box::new(JobBundle {
@@ -261,13 +278,13 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
 
     let nothing = ToWorker::Desired {
         tasks: Vec::new(),
-        sandboxes: Vec::new(),
+        instances: Vec::new(),
     };
     control.to_worker.try_send(nothing).unwrap();
     let [first, second] = [1, 2].map(|n| InstanceId::new(n, 7));
-    let spec = Arc::new(parse_sandbox_wire(b"{}").unwrap());
+    let spec = Arc::new(InstanceSpec::from(&parse_sandbox_wire(b"{}").unwrap()));
     for id in [first, second] {
-        let order = ToWorker::SandboxStart(vec![(id, spec.clone())]);
+        let order = start_order(id, spec.clone());
         control.to_worker.try_send(order).unwrap();
     }
     eventually("both are launched", || {
@@ -278,17 +295,84 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
         id: RunId::sandbox(id),
         report: report(),
     };
-    script.tell([first, first, second].map(exited).into());
-    let mut ended = Vec::new();
-    while !ended.contains(&second) {
-        let told = tokio::time::timeout(LIMIT, control.from_worker.recv());
-        if let ToControl::Sandbox { id, .. } = told.await.unwrap().unwrap() {
-            ended.push(id);
+    for (releases, id, is_reported) in [(1, first, true), (2, first, false), (3, second, true)] {
+        script.tell(vec![exited(id)]);
+        eventually("the run is released", || {
+            script.forgotten.lock().unwrap().len() == releases
+        })
+        .await;
+        if is_reported {
+            assert_eq!(next_status(&mut control).await, id);
         }
     }
-    assert_eq!(ended, [first, second]);
-    let forgotten = [first, first, second].map(RunId::sandbox);
-    assert_eq!(*script.forgotten.lock().unwrap(), forgotten);
     shutdown.cancel();
     session.await.unwrap();
+}
+
+async fn next_status(control: &mut ControlEnd) -> InstanceId {
+    loop {
+        let message = tokio::time::timeout(LIMIT, control.from_worker.recv());
+        if let ToControl::Status { id, .. } = message.await.unwrap().unwrap() {
+            return id;
+        }
+    }
+}
+
+async fn launched(script: &Script, times: usize) {
+    eventually("the instance is launched", || {
+        script.launched.lock().unwrap().len() == times
+    })
+    .await;
+}
+
+/// A worker that has launched a workload and then lost its session.
+async fn partitioned(script: &Arc<Script>, dir: &Path, id: InstanceId) -> Worker {
+    let mut worker = opened(script, dir, 2_000);
+    let (control, end) = prism_protocol::pair();
+    let workload = parse_workload_file("web.yaml", b"workload: web\ncommand: [serve]\n").unwrap();
+    control
+        .to_worker
+        .try_send(start_order(id, workload.instance))
+        .unwrap();
+    tokio::select! {
+        () = worker.run(end, CancellationToken::new()) => panic!("the session ended"),
+        () = launched(script, 1) => {}
+    }
+    worker
+}
+
+#[tokio::test]
+async fn a_workload_restarts_while_task_events_are_unread() {
+    let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
+    let id = InstanceId::new(1, 7);
+    let _worker = partitioned(&script, dir.path(), id).await;
+    for index in 0..300 {
+        let id = RunId::task(TaskRef {
+            job: JobId::new(7, 7),
+            index,
+            attempt: 1,
+        });
+        script.tell(vec![RunEvent::Returned { id }]);
+    }
+    script.tell(vec![RunEvent::Exited {
+        id: RunId::sandbox(id),
+        report: RunReport::not_started(TimeMs(1), ""),
+    }]);
+    launched(&script, 2).await;
+}
+
+#[tokio::test]
+async fn a_launch_that_the_supervisor_dropped_is_repeated() {
+    let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
+    let _worker = partitioned(&script, dir.path(), InstanceId::new(1, 7)).await;
+    script.tell(vec![RunEvent::Restarted]);
+    launched(&script, 2).await;
+}
+
+#[tokio::test]
+async fn a_workload_returns_before_the_first_session() {
+    let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
+    drop(partitioned(&script, dir.path(), InstanceId::new(1, 7)).await);
+    let _worker = opened(&script, dir.path(), 2_000);
+    launched(&script, 2).await;
 }

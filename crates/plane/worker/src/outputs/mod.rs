@@ -43,7 +43,11 @@ pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Resu
         namespace: spec.namespace.clone(),
         outputs: spec.project.outputs.clone(),
         aggregate: spec.sweep().and_then(|sweep| sweep.aggregate_index()),
-        bytes_max: spec.resources.disk.max(crate::launch::UNASKED_DISK).0,
+        bytes_max: spec
+            .resources
+            .disk
+            .max(prism_runtime::Scratch::DEFAULT_DISK)
+            .0,
     };
     replace(
         &kept(config, job.0).join("rule.json"),

@@ -1,4 +1,4 @@
-//! Reads task and exec output, optionally waiting for more.
+//! Reads task, exec and instance output, optionally waiting for more.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use prism_protocol::{Chunk, LogOf, NodeError, Stream};
-use prism_types::{Reason, Rejection, RunId};
+use prism_types::{Id, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::followers::Followers;
 use super::{Service, disk_error, not_found};
+use crate::instances::{ExecRecord, MAIN_LOG};
 use crate::launch;
 use crate::lease::boot_now;
 use crate::redact::Redactor;
-use crate::sandboxes::ExecRecord;
 
 /// First and longest pause between two looks for new output; the end of a command interrupts it.
 const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -58,6 +58,15 @@ fn name_of(stream: Stream) -> &'static str {
     }
 }
 
+/// The owner of the secrets that may not yet be redacted on disk.
+fn secret_owner(of: &LogOf, over: Option<u64>) -> Option<Id> {
+    match (of, over) {
+        (LogOf::Task(task), None) => Some(task.job.0),
+        (LogOf::Instance(id), _) => Some(id.0),
+        _ => None,
+    }
+}
+
 impl Service {
     fn log_source(&self, of: &LogOf, stream: Stream) -> Result<LogSource, NodeError> {
         let data_dir = &self.shared.config.data_dir;
@@ -75,6 +84,11 @@ impl Service {
                     ended: None,
                 })
             }
+            LogOf::Instance(id) => Ok(LogSource {
+                dir: launch::exec_logs(data_dir, *id, MAIN_LOG),
+                over: (!self.shared.table.is_active(*id)).then_some(u64::MAX),
+                ended: None,
+            }),
             LogOf::Exec(sandbox, exec) => {
                 RunId::exec(*sandbox, exec)
                     .map_err(|e| Rejection::new(Reason::Invalid, e.to_string()))?;
@@ -149,14 +163,12 @@ impl Service {
                 watch = self.changes.watch(&dir);
             }
             let keep = self.shared.config.log_bytes;
-            let followers = (wait.is_some() && over.is_none()).then(|| self.followers.clone());
-            let shared = self.shared.clone();
-            let job = match (of, over) {
-                (LogOf::Task(task), None) => Some(task.job),
-                _ => None,
-            };
+            // A slow reader must not block a service's output.
+            let holds_output = wait.is_some() && !matches!(of, LogOf::Instance(_));
+            let followers = (holds_output && over.is_none()).then(|| self.followers.clone());
+            let (shared, owner) = (self.shared.clone(), secret_owner(of, over));
             let read = move || {
-                let redactor = job.map(|job| Redactor::of(&shared.config, job));
+                let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
                 read_at(
                     &redactor.unwrap_or_default(),
                     &dir,

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use prism_faults::point;
 use prism_protocol::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
 use prism_runtime::sealed;
-use prism_types::{Id, InstanceId, Millis, Name, RunId};
+use prism_spec::ImageRef;
+use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{disk_error, gone, rejection};
-use crate::launch;
-use crate::sandboxes::Phase;
 use crate::session::{Shared, now};
 
 /// A record as JSON; earlier versions wrote, and read, `info` alone.
@@ -37,7 +36,7 @@ impl From<Record> for Snapshot {
             return Self { info, origin };
         }
         let origin = origin.map(|origin| SnapshotOrigin {
-            image: crate::sandboxes::image::unpinned(&origin.image),
+            image: unpinned(&origin.image),
             ..origin
         });
         Self { info, origin }
@@ -51,8 +50,26 @@ pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
     path.exists().then_some(path)
 }
 
+/// Returns a snapshot's archive and resets its age, which counts from the last time that an
+/// instance based on it was created or removed.
+pub(crate) fn use_snapshot(data_dir: &Path, id: &str) -> Option<PathBuf> {
+    let (archive, now) = (snapshot_file(data_dir, id)?, std::time::SystemTime::now());
+    if let Err(e) = std::fs::File::open(&archive).and_then(|file| file.set_modified(now)) {
+        tracing::warn!(archive = %archive.display(), error = %e, "could not update a snapshot's last-used time; it may expire early");
+    }
+    Some(archive)
+}
+
+/// An image's name without its digest.
+pub(crate) fn unpinned(image: &ImageRef) -> ImageRef {
+    match image {
+        ImageRef::Named(name) => ImageRef::Named(name.split('@').next().unwrap_or(name).to_owned()),
+        ImageRef::Host => ImageRef::Host,
+    }
+}
+
 /// The image that a snapshot was taken on, if that was written down.
-pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<prism_spec::ImageRef> {
+pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<ImageRef> {
     let record = read_record(&record_of(&snapshot_file(data_dir, id)?)).ok()?;
     Some(record.origin?.image)
 }
@@ -63,26 +80,19 @@ pub(super) fn take(
     name: Option<Name>,
 ) -> Result<Snapshot, NodeError> {
     let _reading = shared.readers.begin(sandbox);
-    let (spec, _) = shared.table.get(sandbox).ok_or_else(|| gone(sandbox))?;
-    if matches!(shared.table.phase(sandbox), None | Some(Phase::Leaving)) {
-        return Err(gone(sandbox));
-    }
-    if shared.config.sandboxes_in_memory {
-        return Err(rejection(prism_runtime::RuntimeError::Unsupported(
-            launch::IN_MEMORY.to_owned(),
-        )));
-    }
+    let instance = shared.table.get(sandbox).filter(|record| record.has_disk);
+    let instance = instance.ok_or_else(|| gone(sandbox))?;
+    let facet = shared
+        .drivers
+        .snapshots(&instance.spec)
+        .map_err(rejection)?;
     let mut entropy = [0u8; 16];
     let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
     filled.map_err(|e| disk_error("generate an id", &e.into()))?;
     let id = Id::new(now().0, u128::from_le_bytes(entropy));
     let data_dir = &shared.config.data_dir;
-    let scratch = launch::scratch(data_dir, &RunId::sandbox(sandbox));
     let archive = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
-    let saved = shared
-        .files
-        .snapshot(&scratch, &archive)
-        .map_err(rejection)?;
+    let saved = facet.save(sandbox, &archive).map_err(rejection)?;
     let info = SnapshotInfo {
         id: id.to_string(),
         sandbox,
@@ -90,11 +100,11 @@ pub(super) fn take(
         files: saved.entries,
         created: now(),
     };
-    let is_pulled = crate::staging::images::is_pulled(shared, &spec.image);
+    let is_pulled = crate::staging::images::is_pulled(shared, instance.image());
     let origin = Some(SnapshotOrigin {
         name,
-        namespace: spec.namespace,
-        image: spec.image,
+        namespace: instance.spec.namespace.clone(),
+        image: instance.image().clone(),
     });
     let record = Record {
         info,

@@ -1,14 +1,12 @@
-//! Handles runtime events.
+//! Handles the runtime events of tasks.
 
 use std::collections::BTreeSet;
 
-use prism_protocol::{SandboxStatus, ToControl};
 use prism_runtime::RunEvent;
-use prism_types::{RunId, RunReport, StopCause, TaskRef, TimeMs};
+use prism_types::{RunId, RunReport, StopCause, TaskRef};
 
 use super::Worker;
 use crate::launch;
-use crate::sandboxes::{Phase, Run, parse};
 
 impl Worker {
     pub(super) fn on_events(&mut self, batch: Vec<RunEvent>) {
@@ -32,7 +30,7 @@ impl Worker {
                         self.reports.task_started(task, at);
                         self.watch_metrics(task);
                     }
-                    None => self.on_sandbox_started(&id, at),
+                    None => tracing::warn!(%id, "the runtime reported an unknown run"),
                 },
                 RunEvent::Exited { id, report } => match id.as_task() {
                     Some(task) => {
@@ -49,25 +47,7 @@ impl Worker {
                             self.reports.task_over(task, report, None);
                         }
                     }
-                    None => match parse(&id) {
-                        Some(Run::Sandbox(sandbox)) => {
-                            // A supervisor that died before it could forget leaves this to be told again. The control plane would take it
-                            // for the end of the next start, which may be on its way here.
-                            if self.shared.table.phase(sandbox) != Some(Phase::Stopped) {
-                                self.reports.push(ToControl::Sandbox {
-                                    id: sandbox,
-                                    status: SandboxStatus::Exited(report),
-                                });
-                            }
-                            self.sandbox_over(sandbox);
-                        }
-                        Some(Run::Exec(sandbox, exec)) => {
-                            self.reports.exec_over(sandbox, exec, report)
-                        }
-                        None => {
-                            tracing::warn!(%id, "the runtime reported an unknown run")
-                        }
-                    },
+                    None => tracing::warn!(%id, "the runtime reported an unknown run"),
                 },
                 RunEvent::Restarted => self.on_restarted(),
                 RunEvent::Returned { id } => {
@@ -103,28 +83,6 @@ impl Worker {
                 self.shared.gpus.release(&RunId::task(task));
                 self.reports.task_over(task, lost(), spec);
             }
-        }
-        for id in self.shared.table.ids() {
-            if !known.contains(&RunId::sandbox(id)) {
-                let status = SandboxStatus::Exited(lost());
-                self.reports.push(ToControl::Sandbox { id, status });
-                self.sandbox_over(id);
-            }
-        }
-    }
-
-    fn on_sandbox_started(&mut self, id: &RunId, at: TimeMs) {
-        match parse(id) {
-            Some(Run::Sandbox(sandbox)) => {
-                self.shared.table.running(sandbox, at);
-                let status = SandboxStatus::Running(at);
-                self.reports.push(ToControl::Sandbox {
-                    id: sandbox,
-                    status,
-                });
-            }
-            Some(Run::Exec(sandbox, exec)) => self.shared.table.exec_started(sandbox, &exec, at),
-            None => tracing::warn!(%id, "the runtime reported an unknown run"),
         }
     }
 

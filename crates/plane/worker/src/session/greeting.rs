@@ -1,16 +1,16 @@
 //! The session handshake: reports the node's facts and current work, and applies the control
 //! plane's response.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use prism_protocol::resume::{Holdings, Nonce, Sum, Told};
-use prism_protocol::{Hello, Holding, Resume, SandboxStatus, ToControl};
+use prism_protocol::{Hello, Holding, Resume, ToControl};
 use prism_runtime::RuntimeError;
 use prism_types::{InstanceId, TaskRef};
 
 use super::Worker;
 use crate::facts;
+use crate::instances::InstanceHoldings;
 
 /// After so long a node that could make no sandbox tries again: a full disk or too little memory pass.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
@@ -28,30 +28,29 @@ impl Worker {
     ///
     /// # Errors
     /// When the runtime does not say what runs. Without that nothing may be said: the control plane would give it all to others.
-    pub(super) fn opening(&mut self, resumes: bool) -> Result<ToControl, RuntimeError> {
+    pub(super) fn opening(
+        &mut self,
+        resumes: bool,
+        instances: InstanceHoldings,
+    ) -> Result<ToControl, RuntimeError> {
         self.told = None;
         self.limits = self.limits.read_again(&*self.shared.runtime);
         let mut hello = self.hello()?;
         if !resumes {
+            let started = instances
+                .into_iter()
+                .filter_map(|(id, status)| Some((id, status?)));
+            hello.instances = started.collect();
             return Ok(ToControl::Hello(Box::new(hello)));
         }
         let tasks = std::mem::take(&mut hello.tasks);
-        let known = std::mem::take(&mut hello.sandboxes);
-        let mut sandboxes: Vec<(InstanceId, Option<SandboxStatus>)> =
-            known.into_iter().map(|(id, how)| (id, Some(how))).collect();
-        // What is still being started is in no account of the runtime yet.
-        let named: BTreeSet<InstanceId> = sandboxes.iter().map(|(id, _)| *id).collect();
-        let mut ids = BTreeSet::from_iter(self.shared.table.ids());
-        ids.extend(self.restores.ids());
-        let ids = ids.into_iter();
-        sandboxes.extend(ids.filter(|id| !named.contains(id)).map(|id| (id, None)));
         // One whose files could not be written is to come again.
         let jobs = self.jobs.keys();
         let jobs = jobs.filter(|job| !self.unwritten.contains_key(job));
         let jobs = jobs.map(|job| (*job, self.queue.lanes(*job)));
         let holdings = Holdings {
             tasks,
-            sandboxes,
+            instances,
             jobs: jobs.collect(),
         };
         let told = Told::new(nonce(), holdings);
@@ -74,12 +73,12 @@ impl Worker {
     pub(super) fn on_unwanted(
         &mut self,
         tasks: &[TaskRef],
-        sandboxes: &[InstanceId],
+        instances: &[InstanceId],
     ) -> Result<(), String> {
         let told = self.told.take();
         let told = told.ok_or("received a list of unwanted work outside a session handshake")?;
-        let (tasks, sandboxes) = told.keep(tasks, sandboxes);
-        self.on_desired(&tasks, &sandboxes);
+        let (tasks, instances) = told.keep(tasks, instances);
+        self.on_desired(&tasks, instances);
         Ok(())
     }
 
@@ -91,7 +90,6 @@ impl Worker {
             .waiting()
             .map(|t| (t, Holding::Waiting))
             .collect();
-        let mut sandboxes = Vec::new();
         for o in observed {
             if let Some(task) = o.id.as_task() {
                 match o.exited {
@@ -105,24 +103,18 @@ impl Worker {
                         self.live().insert(task);
                     }
                 }
-            } else if let Some(found) = self.observed_sandbox(&o) {
-                sandboxes.push(found);
             }
         }
-        Ok(self.greeting(tasks, sandboxes))
+        Ok(self.greeting(tasks))
     }
 
     /// Tells the control plane anew what this node is and can do.
     pub(super) fn greet_again(&mut self) {
-        let hello = self.greeting(Vec::new(), Vec::new());
+        let hello = self.greeting(Vec::new());
         self.reports.push(ToControl::Hello(Box::new(hello)));
     }
 
-    fn greeting(
-        &mut self,
-        tasks: Vec<(TaskRef, Holding)>,
-        sandboxes: Vec<(prism_types::InstanceId, SandboxStatus)>,
-    ) -> Hello {
+    fn greeting(&mut self, tasks: Vec<(TaskRef, Holding)>) -> Hello {
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
         let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);
@@ -157,31 +149,7 @@ impl Worker {
             capacity,
             facts,
             tasks,
-            sandboxes,
-        }
-    }
-
-    fn observed_sandbox(
-        &self,
-        o: &prism_runtime::Observed,
-    ) -> Option<(prism_types::InstanceId, SandboxStatus)> {
-        match (crate::sandboxes::parse(&o.id)?, &o.exited) {
-            (crate::sandboxes::Run::Sandbox(id), None) => {
-                self.shared.table.running(id, o.started);
-                Some((id, SandboxStatus::Running(o.started)))
-            }
-            (crate::sandboxes::Run::Sandbox(id), Some(report)) => {
-                self.sandbox_over(id);
-                Some((id, SandboxStatus::Exited(report.clone())))
-            }
-            (crate::sandboxes::Run::Exec(id, exec), None) => {
-                self.shared.table.exec_started(id, &exec, o.started);
-                None
-            }
-            (crate::sandboxes::Run::Exec(id, exec), Some(report)) => {
-                self.reports.exec_over(id, exec, report.clone());
-                None
-            }
+            instances: Vec::new(),
         }
     }
 }

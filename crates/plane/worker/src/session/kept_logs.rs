@@ -60,7 +60,11 @@ fn live(shared: &Shared) -> BTreeSet<Id> {
     let tasks = shared.live.lock().expect("no holder of this lock panics");
     let mut live: BTreeSet<Id> = tasks.iter().map(|task| task.job.0).collect();
     drop(tasks);
-    live.extend(shared.table.ids().iter().map(|id| id.0));
+    live.extend(
+        shared
+            .table
+            .select(|record| record.is_active().then_some(record.id.0)),
+    );
     live
 }
 

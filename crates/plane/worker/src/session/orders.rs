@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use std::sync::Arc;
 
+use prism_lifecycle::Input;
 use prism_protocol::{JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
-use prism_spec::SandboxSpec;
 use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 
 use super::{LAUNCH_BATCH, Worker, is_single, now};
@@ -21,19 +21,17 @@ impl Worker {
         &mut self,
         orders: impl Iterator<Item = ToWorker>,
     ) -> Result<(), String> {
-        let mut sandboxes: Vec<(InstanceId, Arc<SandboxSpec>)> = Vec::new();
-        let (mut halted, mut removed) = (Vec::new(), Vec::new());
         for order in orders {
             match order {
-                ToWorker::Desired { tasks, sandboxes } => {
+                ToWorker::Desired { tasks, instances } => {
                     self.told = None;
                     self.on_desired(
                         &tasks.into_iter().collect(),
-                        &sandboxes.into_iter().collect(),
+                        instances.into_iter().collect(),
                     );
                 }
                 ToWorker::Compare(sums) => self.on_compare(&sums)?,
-                ToWorker::Unwanted { tasks, sandboxes } => self.on_unwanted(&tasks, &sandboxes)?,
+                ToWorker::Unwanted { tasks, instances } => self.on_unwanted(&tasks, &instances)?,
                 ToWorker::Job(bundle) => self.on_job(*bundle).await,
                 ToWorker::Assign { job, lanes, tasks } => {
                     if is_single(&self.jobs, &job) && self.lease.at(boot_now()).is_none() {
@@ -54,20 +52,16 @@ impl Worker {
                 }
                 ToWorker::JobOver(job) => self.on_job_over(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
-                ToWorker::SandboxStart(more) => sandboxes.extend(more),
-                ToWorker::SandboxStop(ids) => removed.extend(ids),
-                ToWorker::SandboxHalt(ids) => halted.extend(ids),
+                ToWorker::Apply(orders) => {
+                    for order in orders {
+                        self.instances.input(Input::Order(order));
+                    }
+                }
                 ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
-                ToWorker::SandboxesKept(kept) => self.on_kept(&kept),
+                ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
             }
         }
-        if !sandboxes.is_empty() {
-            self.start_sandboxes(sandboxes).await;
-        }
-        // After the starts: what is not known yet cannot be ended.
-        self.halt_sandboxes(&halted);
-        self.remove_sandboxes(&removed);
         Ok(())
     }
 
@@ -89,7 +83,7 @@ impl Worker {
     pub(super) fn on_desired(
         &mut self,
         wanted: &BTreeSet<TaskRef>,
-        sandboxes: &BTreeSet<InstanceId>,
+        instances: BTreeSet<InstanceId>,
     ) {
         self.reports.opened();
         self.logs.on_session();
@@ -108,12 +102,7 @@ impl Worker {
         let running = self.queue.running();
         self.unwanted = running.filter(|t| !wanted.contains(t)).collect();
         let stop: Vec<RunId> = self.unwanted.iter().copied().map(RunId::task).collect();
-        let mut others = self.shared.table.those(|_| true);
-        others.extend(self.restores.ids());
-        others.retain(|id| !sandboxes.contains(id));
-        self.halt_sandboxes(&others);
-        self.unclaimed = others.into_iter().collect();
-        self.has_unknown = false;
+        self.instances.input(Input::Wanted(instances));
         self.stop_runs(&stop, Millis(0));
     }
 
@@ -247,6 +236,7 @@ impl Worker {
     /// count as an attempt.
     pub(super) async fn leave(&mut self, end: &prism_protocol::WorkerEnd) {
         const LINGER: std::time::Duration = std::time::Duration::from_millis(100);
+        self.instances.stop();
         let jobs = self.jobs.keys();
         let tasks: Vec<TaskRef> = jobs.flat_map(|job| self.queue.recall(*job)).collect();
         if tasks.is_empty() || !self.reports.is_open() {

@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_spec::{IsolationSpec, JobSpec};
-use prism_types::{InstanceId, MessageMarker, RunId, RunNote, RunReport, TaskRef, TimeMs};
+use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::Shared;
@@ -411,49 +411,6 @@ impl Reports {
             }
         });
     }
-
-    /// An exec is over: its record goes to disk, then the runtime may forget it.
-    pub(super) fn exec_over(&self, sandbox: InstanceId, exec: String, mut report: RunReport) {
-        let shared = self.shared.clone();
-        tokio::task::spawn_blocking(move || {
-            note_refusals(
-                &shared.config,
-                sandbox.0,
-                &RunId::sandbox(sandbox),
-                &mut report,
-            );
-            if let Err(e) = shared.table.exec_over(sandbox, &exec, report) {
-                tracing::warn!(%sandbox, exec, error = %e, "could not save an exec record");
-                return;
-            }
-            for old in shared.table.surplus(sandbox, shared.config.log_bytes) {
-                let _printed_nothing = std::fs::remove_dir_all(launch::exec_logs(
-                    &shared.config.data_dir,
-                    sandbox,
-                    &old,
-                ));
-            }
-            if let Ok(id) = RunId::exec(sandbox, &exec) {
-                let _told_again_after_restart = shared.runtime.forget(&[id]);
-            }
-        });
-    }
-}
-
-/// Tells with a failure where the run's rules did not let it go.
-fn note_refusals(
-    config: &crate::Config,
-    owner: prism_types::Id,
-    run: &RunId,
-    report: &mut RunReport,
-) {
-    let places = prism_network::take_refusals(&secrets::dir(config, owner), run);
-    if let Some(places) = places.filter(|_| report.failure().is_some()) {
-        report.add_note(
-            RunNote::NetworkBlocked,
-            &format!("{} {places}", MessageMarker::NetworkBlocked),
-        );
-    }
 }
 
 /// Keeps what is to stay of a task's files, and adds to its report what only the node has seen. Blocking.
@@ -471,7 +428,7 @@ fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut
     {
         report.add_detail(&format!("could not redact secrets from its output: {e}"));
     }
-    note_refusals(config, task.job.0, &run, report);
+    secrets::note_refusals(config, task.job.0, &run, report);
     let mut written = spec
         .iter()
         .flat_map(|spec| volumes::written(&spec.attached));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prism_protocol::{DataAnswer, ToControl};
 use prism_runtime::{Isolation, Launch, RuntimeError};
 use prism_spec::JobSpec;
-use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};
+use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, StopCause, TaskRef};
 use tokio::sync::mpsc;
 
 use super::Worker;
@@ -23,6 +23,9 @@ enum Stage {
     Ready(Staged),
     Failed(String, Instant),
 }
+
+/// The tasks and instances that may write to one volume.
+type VolumeWriters = (Vec<RunId>, Vec<InstanceId>);
 
 pub(super) enum News {
     Asked(Asked),
@@ -213,21 +216,22 @@ impl Worker {
     }
 
     /// What runs and may write to a managed volume, by its key.
-    fn writers(&self) -> BTreeMap<String, Vec<RunId>> {
-        let mut all = BTreeMap::<_, Vec<_>>::new();
-        let tasks = self.queue.running().filter_map(|task| {
-            Some((
-                RunId::task(task),
-                self.jobs.get(&task.job)?.attached.0.clone(),
-            ))
-        });
-        let sandboxes =
-            self.shared.table.ids().into_iter().filter_map(|id| {
-                Some((RunId::sandbox(id), self.shared.table.get(id)?.0.attached.0))
-            });
-        for (run, attached) in tasks.chain(sandboxes) {
-            volumes::written(&attached)
-                .for_each(|key| all.entry(key.to_owned()).or_default().push(run.clone()));
+    fn writers(&self) -> BTreeMap<String, VolumeWriters> {
+        let mut all = BTreeMap::<String, VolumeWriters>::new();
+        for task in self.queue.running() {
+            let spec = self.jobs.get(&task.job).into_iter();
+            for key in spec.flat_map(|spec| volumes::written(&spec.attached)) {
+                all.entry(key.to_owned())
+                    .or_default()
+                    .0
+                    .push(RunId::task(task));
+            }
+        }
+        let table = &self.shared.table;
+        for (id, spec) in table.select(|r| r.is_active().then(|| (r.id, r.spec.clone()))) {
+            for key in volumes::written(&spec.attached) {
+                all.entry(key.to_owned()).or_default().1.push(id);
+            }
         }
         all
     }
@@ -267,13 +271,16 @@ impl Worker {
 
     /// Only where one has grown: somebody has to be able to tidy it up.
     fn end_writers(&mut self, overfull: BTreeMap<String, (u64, String)>) {
-        for (key, runs) in self.writers() {
+        for (key, (runs, instances)) in self.writers() {
             let before = self.staging.overfull.remove(&key);
             let Some((taken, why)) = overfull.get(&key) else {
                 continue;
             };
             self.staging.overfull.insert(key, *taken);
             if before.is_some_and(|before| before < *taken) {
+                for id in instances {
+                    self.instances.kill_for_volume(id, why.clone());
+                }
                 self.stop_runs(&runs, Millis(0));
                 self.staging
                     .ended

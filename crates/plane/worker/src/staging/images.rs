@@ -106,9 +106,8 @@ fn beneath_sandboxes(shared: &Shared) -> Vec<String> {
     let data_dir = &shared.config.data_dir;
     let sandboxes = shared
         .table
-        .those(|_| true)
-        .into_iter()
-        .filter_map(|id| Some(shared.table.get(id)?.0.image));
+        .select(|record| Some(record.image().clone()))
+        .into_iter();
     let snapshots = entries(&data_dir.join("snapshots")).filter_map(|(file, _)| {
         crate::service::snapshot_image(data_dir, file.strip_suffix(".tar.zst")?)
     });

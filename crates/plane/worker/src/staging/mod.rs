@@ -18,6 +18,7 @@ use prism_types::{Env, Id, JobId};
 
 use crate::Config;
 use crate::session::Shared;
+use secrets::SecretSource;
 
 /// What each launch of it gets.
 #[derive(Debug, Default)]
@@ -70,6 +71,7 @@ pub(crate) fn stage(
     owner: Id,
     image: &ImageRef,
     attached: &Attachments,
+    source: SecretSource,
 ) -> Result<Staged, String> {
     let (config, mut staged) = (&shared.config, Staged::default());
     if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
@@ -93,12 +95,18 @@ pub(crate) fn stage(
             .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
         staged.devices.extend_from_slice(files);
     }
-    secrets::stage(shared, owner, (image, attached), &mut staged).map_err(of("secrets"))?;
+    secrets::stage(shared, owner, (image, attached), source, &mut staged).map_err(of("secrets"))?;
     Ok(staged)
 }
 
 pub(crate) fn stage_job(shared: &Shared, job: JobId, spec: &JobSpec) -> Result<Staged, String> {
-    let mut staged = stage(shared, job.0, &spec.image, &spec.attached)?;
+    let mut staged = stage(
+        shared,
+        job.0,
+        &spec.image,
+        &spec.attached,
+        SecretSource::Leader,
+    )?;
     for tree in &spec.project.trees {
         let layer = hold(shared, spec.namespace.as_str(), &tree.sha256, Some(job))
             .and_then(|held| held.layer())

@@ -10,7 +10,7 @@ use prism_content::{entries, private_dir, replace};
 use prism_network::{Credential, Settings};
 use prism_protocol::Want;
 use prism_spec::{Attachments, SecretUse};
-use prism_types::{Env, Id, NodeId};
+use prism_types::{Env, Id, InstanceId, MessageMarker, NodeId, RunId, RunNote, RunReport};
 
 use super::Staged;
 use crate::Config;
@@ -30,6 +30,39 @@ const ROOTS_VARIABLES: [&str; 7] = [
 ];
 const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
 const IN_MEMORY: &str = "/dev/shm";
+
+/// Where the values of secrets come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SecretSource {
+    Leader,
+    /// The values of the owner's previous run.
+    Staged,
+}
+
+/// Whether an earlier run left all values. A reboot removes them.
+pub(crate) fn are_staged(config: &Config, owner: Id, attached: &Attachments) -> bool {
+    let values = dir(config, owner).join("values");
+    attached
+        .secrets
+        .iter()
+        .all(|secret| values.join(&secret.name).exists())
+}
+
+/// Adds the destinations that the network rules blocked to the report of a failure.
+pub(crate) fn note_refusals(config: &Config, owner: Id, run: &RunId, report: &mut RunReport) {
+    let places = prism_network::take_refusals(&dir(config, owner), run);
+    if let Some(places) = places.filter(|_| report.failure().is_some()) {
+        report.add_note(
+            RunNote::NetworkBlocked,
+            &format!("{} {places}", MessageMarker::NetworkBlocked),
+        );
+    }
+}
+
+/// [`note_refusals`] under the name that the relay has for an instance.
+pub(crate) fn note_instance_refusals(config: &Config, id: InstanceId, report: &mut RunReport) {
+    note_refusals(config, id.0, &RunId::sandbox(id), report);
+}
 
 fn prefix(node: NodeId) -> String {
     format!("prism-{node}-")
@@ -129,6 +162,7 @@ pub(super) fn stage(
     shared: &Shared,
     owner: Id,
     (image, attached): (&prism_spec::ImageRef, &Attachments),
+    source: SecretSource,
     staged: &mut Staged,
 ) -> io::Result<()> {
     if attached.secrets.is_empty() && !attached.has_network() {
@@ -143,10 +177,13 @@ pub(super) fn stage(
     };
     for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;
-        let value = shared
-            .wants
-            .ask(Want::Secret(owner, secret.name.clone()))?
-            .into_bytes();
+        let value: Vec<u8> = match source {
+            SecretSource::Staged => fs::read(dir.join("values").join(&secret.name))?,
+            SecretSource::Leader => {
+                let want = Want::Secret(owner, secret.name.clone());
+                shared.wants.ask(want)?.into_bytes().into()
+            }
+        };
         replace(&dir.join("values").join(&secret.name), &value)?;
         // For masking: tasks that run on may have an earlier value.
         replace(

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use find::{Gpu, find};
 use prism_content::entries;
+use prism_driver::StagedEnv;
 use prism_runtime::{Image, Isolation, Launch};
-use prism_types::{Env, MilliGpu, RunId};
+use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::{Env, InstanceId, MilliGpu, RunId};
 use serde::{Deserialize, Serialize};
 
 use super::Staged;
@@ -18,6 +20,8 @@ use crate::Config;
 
 /// Where NVIDIA's own images look for the driver.
 const DRIVER: &str = "/usr/local/nvidia";
+/// The search paths that get a subdirectory of [`DRIVER`].
+const SEARCH_PATHS: [(&str, &str); 2] = [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")];
 
 #[derive(Serialize, Deserialize)]
 struct Claim {
@@ -146,27 +150,83 @@ impl Gpus {
         if wanted.is_none() {
             return Ok(true);
         }
+        let has_image = launch.image != Image::Host;
+        let Some(staged) = self.reserve(&launch.id, wanted, has_image)? else {
+            return Ok(false);
+        };
+        staged.add_to(launch);
+        if let Some(program) = &mut launch.program {
+            self.variables(&launch.id, (launch.isolation, has_image), &mut program.env);
+        }
+        Ok(true)
+    }
+
+    /// Reserves an instance's GPUs under the released name of its claim.
+    pub(crate) fn reserve_instance(
+        &self,
+        id: InstanceId,
+        wanted: MilliGpu,
+        has_image: bool,
+    ) -> io::Result<Option<Staged>> {
+        match wanted.is_none() {
+            true => Ok(Some(Staged::default())),
+            false => self.reserve(&RunId::sandbox(id), wanted, has_image),
+        }
+    }
+
+    pub(crate) fn release_instance(&self, id: InstanceId) {
+        self.release(&RunId::sandbox(id));
+    }
+
+    /// Adds the variables of an instance's GPUs to `values`.
+    pub(crate) fn instance_env(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        values: Env,
+    ) -> StagedEnv {
+        let mut env = StagedEnv {
+            values,
+            search_paths: Env::default(),
+        };
+        if !spec.resources.gpu.is_none() {
+            let (mut added, has_image) = (Env::default(), *spec.image() != ImageRef::Host);
+            self.variables(
+                &RunId::sandbox(id),
+                (Isolation::Sandboxed, has_image),
+                &mut added,
+            );
+            for (name, value) in added.iter() {
+                match SEARCH_PATHS.iter().any(|(path, _)| *path == name) {
+                    true => env.search_paths.set(name, value),
+                    false => env.values.set(name, value),
+                }
+            }
+        }
+        env
+    }
+
+    /// Returns the files that the run needs, or `None` if too few GPUs are free.
+    fn reserve(
+        &self,
+        run: &RunId,
+        wanted: MilliGpu,
+        has_image: bool,
+    ) -> io::Result<Option<Staged>> {
         super::secrets::make_own(&self.dir)?;
         let lock = File::open(&self.dir)?;
         lock.lock()?;
         let Some(given) = self.free_for(wanted) else {
-            return Ok(false);
+            return Ok(None);
         };
         let claim = Claim {
             files: given.iter().map(|gpu| gpu.file.clone()).collect(),
             share: wanted.min(MilliGpu::ONE).0,
-            is_of_sandbox: launch.id.as_task().is_none(),
+            is_of_sandbox: run.as_task().is_none(),
             node: self.node.clone(),
         };
-        fs::write(
-            self.dir.join(launch.id.as_str()),
-            serde_json::to_vec(&claim)?,
-        )?;
-        let (is_nvidia, has_image, mut staged) = (
-            given[0].is_nvidia,
-            launch.image != Image::Host,
-            Staged::default(),
-        );
+        fs::write(self.dir.join(run.as_str()), serde_json::to_vec(&claim)?)?;
+        let (is_nvidia, mut staged) = (given[0].is_nvidia, Staged::default());
         let common: &[&str] = if is_nvidia {
             &["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"]
         } else {
@@ -193,11 +253,7 @@ impl Gpus {
                 );
             }
         }
-        staged.add_to(launch);
-        if let Some(program) = &mut launch.program {
-            self.variables(&launch.id, (launch.isolation, has_image), &mut program.env);
-        }
-        Ok(true)
+        Ok(Some(staged))
     }
 
     /// Tells a run of the GPUs that it has.
@@ -235,10 +291,7 @@ impl Gpus {
             ("NVIDIA_VISIBLE_DEVICES", &on_machine),
             ("CUDA_DEVICE_ORDER", "PCI_BUS_ID"),
         ]);
-        for (name, dir) in [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")]
-            .into_iter()
-            .filter(|_| has_image)
-        {
+        for (name, dir) in SEARCH_PATHS.into_iter().filter(|_| has_image) {
             let before = env
                 .get(name)
                 .map_or(String::new(), |before| format!("{before}:"));

@@ -7,22 +7,22 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use prism_types::{InstanceId, RunId};
+use prism_types::InstanceId;
 
-use crate::launch;
+use crate::session::Shared;
 
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// From now on these are the unknown ones. One that was so before keeps its age.
-pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
+pub(crate) fn mark(shared: &Shared, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
+    let data_dir = &shared.config.data_dir;
     for (id, _) in marked(data_dir).filter(|(id, _)| !ids.contains(id)) {
         unmark(data_dir, id)?;
     }
     for sandbox in ids {
         let link = data_dir.join("unknown").join(sandbox.to_string());
         fs::create_dir_all(data_dir.join("unknown"))?;
-        let files = launch::scratch(Path::new(".."), &RunId::sandbox(*sandbox));
-        match std::os::unix::fs::symlink(files, &link) {
+        match create_marker(shared, *sandbox, &link) {
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
             Err(e) => return Err(e),
             Ok(()) => {
@@ -31,6 +31,19 @@ pub(crate) fn mark(data_dir: &Path, ids: &BTreeSet<InstanceId>) -> io::Result<()
         }
     }
     Ok(())
+}
+
+/// The marker is an empty file if the driver cannot link to the disk.
+fn create_marker(shared: &Shared, id: InstanceId, path: &Path) -> io::Result<()> {
+    let files = shared
+        .table
+        .get(id)
+        .and_then(|record| shared.drivers.files(&record.spec).ok());
+    match files.map(|files| files.link_disk(id, path)) {
+        Some(Ok(())) => Ok(()),
+        Some(Err(e)) if e.kind() != ErrorKind::Unsupported => Err(e),
+        _ => fs::File::create_new(path).map(drop),
+    }
 }
 
 /// Those whose week is over; they are not marked any more.

@@ -27,6 +27,10 @@ impl Readers {
         Reading(self, id)
     }
 
+    pub(crate) fn has_reader(&self, id: InstanceId) -> bool {
+        self.lock().contains(&id)
+    }
+
     /// Until nobody reads them. Blocking.
     pub(crate) fn wait_for(&self, id: InstanceId) {
         drop(

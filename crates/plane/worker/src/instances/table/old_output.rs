@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use prism_protocol::Stream;
 use prism_types::{InstanceId, TimeMs};
 
-use super::{ExecRecord, Table};
+use super::{ExecRecord, InstanceTable};
 
 /// Bytes of their output, in streams of full length; and how many of them are remembered.
 const STREAMS_MAX: u64 = 4;
@@ -36,10 +36,10 @@ impl OldOutput {
     }
 }
 
-impl Table {
+impl InstanceTable {
     /// Somebody reads a stream of a command, or has come to its end.
     pub(crate) fn reads(&self, id: InstanceId, reader: (String, Stream), ended: bool) {
-        if let Some(sandbox) = self.lock().sandboxes.get_mut(&id) {
+        if let Some(sandbox) = self.lock().instances.get_mut(&id) {
             match ended {
                 true => sandbox.output.readers.remove(&reader),
                 false => sandbox.output.readers.insert(reader, Instant::now()),
@@ -50,7 +50,7 @@ impl Table {
     /// The commands whose output is to be removed now, where a stream keeps `each` bytes. Never the last one.
     pub(crate) fn surplus(&self, id: InstanceId, each: u64) -> Vec<String> {
         let mut held = self.lock();
-        let Some(sandbox) = held.sandboxes.get_mut(&id) else {
+        let Some(sandbox) = held.instances.get_mut(&id) else {
             return Vec::new();
         };
         let OldOutput { over, readers } = &mut sandbox.output;

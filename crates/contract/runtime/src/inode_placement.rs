@@ -11,7 +11,7 @@ use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 ///
 /// Without a journal, ext4 looks for each new inode among all that were removed in the last minutes from the same part. What comes
 /// and goes as sandboxes do would all lie in one.
-pub(crate) fn each_apart(dir: &Path) -> io::Result<()> {
+pub fn each_apart(dir: &Path) -> io::Result<()> {
     let dir = File::open(dir)?;
     let set = ioctl_getflags(&dir).and_then(|flags| ioctl_setflags(&dir, flags | IFlags::TOPDIR));
     // It is only about speed, and most file systems have no such flag.

@@ -1,0 +1,31 @@
+//! Events from a driver.
+
+use std::sync::Arc;
+
+use prism_lifecycle::ObservedRun;
+use prism_types::InstanceId;
+
+/// A start or an exit. The events of one instance arrive in order and may be repeated. The start
+/// time identifies a run, so its two events must carry the same one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DriverEvent {
+    /// The run of an instance changed.
+    Instance {
+        /// The instance.
+        id: InstanceId,
+        /// The new state.
+        run: ObservedRun,
+    },
+    /// A command inside an instance changed.
+    Exec {
+        /// The instance.
+        id: InstanceId,
+        /// [`crate::ExecCommand::id`].
+        exec: String,
+        /// The new state.
+        run: ObservedRun,
+    },
+}
+
+/// Receives events on any thread. Never blocks or calls the driver.
+pub type EventSink = Arc<dyn Fn(DriverEvent) + Send + Sync>;

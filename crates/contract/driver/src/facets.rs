@@ -1,0 +1,128 @@
+//! The optional parts of a driver. Their methods block, so async callers use blocking threads.
+
+use std::io;
+use std::path::Path;
+
+use prism_runtime::{Entry, Opened, Saved};
+use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::{Endpoint, InstanceId, Millis};
+
+use crate::{DriverResult, LogTarget, StagedEnv};
+
+/// A command to run inside an instance.
+#[derive(Clone, Debug)]
+pub struct ExecCommand {
+    /// Unique within the instance; characters from `[a-z0-9.-]`.
+    pub id: String,
+    /// Program and arguments.
+    pub argv: Vec<String>,
+    /// The image that [`crate::Driver::prepare`] returned.
+    pub image: Option<ImageRef>,
+    /// The instance's staged variables.
+    pub staged_env: StagedEnv,
+    /// Variables that override all others.
+    pub env: Vec<(String, String)>,
+    /// Working directory; the instance's by default.
+    pub cwd: Option<String>,
+    /// Whether standard input stays open for [`ExecFacet::input`].
+    pub stdin: bool,
+    /// Rows and columns of the terminal to allocate, if any.
+    pub tty: Option<(u16, u16)>,
+    /// The command is killed after this time.
+    pub timeout: Option<Millis>,
+    /// Receives the output.
+    pub logs: LogTarget,
+}
+
+impl ExecCommand {
+    /// A command without input, extra variables or a time limit.
+    pub fn new(id: String, argv: Vec<String>, logs: LogTarget) -> Self {
+        Self {
+            id,
+            argv,
+            image: None,
+            staged_env: StagedEnv::default(),
+            env: Vec::new(),
+            cwd: None,
+            stdin: false,
+            tty: None,
+            timeout: None,
+            logs,
+        }
+    }
+}
+
+/// Runs commands inside running instances.
+pub trait ExecFacet: Send + Sync {
+    /// Starts a command. Its start and exit arrive as [`crate::DriverEvent::Exec`].
+    fn spawn(&self, id: InstanceId, spec: &InstanceSpec, command: ExecCommand) -> DriverResult<()>;
+
+    /// Writes to standard input, then closes it if `eof` is set. `Busy` while the buffer is full.
+    fn input(&self, id: InstanceId, exec: &str, bytes: &[u8], eof: bool) -> DriverResult<()>;
+
+    /// Signals a command.
+    fn signal(&self, id: InstanceId, exec: &str, signal: i32) -> DriverResult<()>;
+
+    /// Resizes a command's terminal.
+    fn resize(&self, id: InstanceId, exec: &str, rows: u16, columns: u16) -> DriverResult<()>;
+
+    /// Forgets a finished command.
+    fn release_exec(&self, id: InstanceId, exec: &str) -> DriverResult<()>;
+}
+
+/// Accesses the files of running instances. Paths are untrusted and must not escape the instance.
+/// A missing path is `NotFound`.
+pub trait FilesFacet: Send + Sync {
+    /// Reads up to `max` bytes from `offset` and reports whether the file ends there.
+    fn read(
+        &self,
+        id: InstanceId,
+        path: &str,
+        offset: u64,
+        max: usize,
+    ) -> DriverResult<(Vec<u8>, bool)>;
+
+    /// Creates or replaces a file and its parent directories, within the spec's disk limit.
+    fn write(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        path: &str,
+        data: &[u8],
+        mode: u32,
+    ) -> DriverResult<()>;
+
+    /// Lists a directory, sorted by name.
+    fn list(&self, id: InstanceId, path: &str) -> DriverResult<Vec<Entry>>;
+
+    /// Returns a path's metadata without following a final symbolic link.
+    fn stat(&self, id: InstanceId, path: &str) -> DriverResult<Entry>;
+
+    /// Creates a directory and its parents if they are missing.
+    fn mkdir(&self, id: InstanceId, path: &str) -> DriverResult<()>;
+
+    /// Removes a file or a directory tree.
+    fn remove(&self, id: InstanceId, path: &str) -> DriverResult<()>;
+
+    /// Opens a byte stream to a file, an archive or a port.
+    fn open_channel(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        to: Endpoint,
+    ) -> DriverResult<Opened>;
+
+    /// Whether the instance, running or not, has a disk that outlasts a stop.
+    fn has_disk(&self, id: InstanceId) -> bool;
+
+    /// Creates a symbolic link through which an operator can rescue that disk.
+    fn link_disk(&self, _id: InstanceId, _link: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// Archives disks. [`crate::DiskSource::Snapshot`] restores them.
+pub trait SnapshotFacet: Send + Sync {
+    /// Archives the disk of a running or stopped instance. A failure leaves no partial archive.
+    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<Saved>;
+}

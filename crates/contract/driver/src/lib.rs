@@ -1,0 +1,101 @@
+//! The interface through which a worker runs instances.
+//!
+//! A *run* is one start of an instance, up to its exit. For each run the worker calls `prepare`,
+//! `start`, perhaps `stop`, and after the exit `release`. It calls `destroy` after the last release.
+//! All five are idempotent, and the last three succeed for an unknown instance.
+
+#![forbid(unsafe_code)]
+
+mod event;
+mod facets;
+mod staged;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::os::fd::OwnedFd;
+use std::pin::Pin;
+
+use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::{InstanceId, Millis};
+
+pub use event::{DriverEvent, EventSink};
+pub use facets::{ExecCommand, ExecFacet, FilesFacet, SnapshotFacet};
+pub use prism_lifecycle::ObservedRun;
+pub use prism_runtime::{
+    Entry, EntryKind, Opened, RuntimeError as DriverError, Saved, Usage, Volume,
+};
+pub use staged::{DiskSource, LogTarget, StagedEnv, StagedInstance};
+
+/// The result of a driver call.
+pub type DriverResult<T> = Result<T, DriverError>;
+
+/// A driver call in progress. The worker polls it on a Tokio runtime, so it must not block.
+pub type DriverFuture<'a, T> = Pin<Box<dyn Future<Output = DriverResult<T>> + Send + 'a>>;
+
+/// A driver's current capabilities on this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// The subset of [`Driver::kinds`] that can start now.
+    pub kinds: BTreeSet<String>,
+}
+
+/// Runs the instances of some kinds. Runs outlive the driver object and the daemon.
+pub trait Driver: Debug + Send + Sync + 'static {
+    /// The names of the kinds that this driver handles.
+    fn kinds(&self) -> Vec<String>;
+
+    /// Checks which kinds can start. Called at every heartbeat; after an error none is offered.
+    fn fingerprint(&self) -> DriverFuture<'_, Fingerprint>;
+
+    /// The first call. Returns the runs that are not yet released, and sends all later events to
+    /// `events`. Execs that are not yet released are replayed as events.
+    fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>>;
+
+    /// Removes the files of all instances outside `keep`. Called once, before any `prepare`.
+    fn remove_leftovers(&self, _keep: BTreeSet<InstanceId>) -> DriverFuture<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Sets up the disk and the next run. Returns the exact image, if later runs must use it.
+    fn prepare<'a>(
+        &'a self,
+        id: InstanceId,
+        spec: &'a InstanceSpec,
+        staged: &'a StagedInstance,
+    ) -> DriverFuture<'a, Option<ImageRef>>;
+
+    /// Starts the prepared run, or fails with `NotFound` if there is none. After success, the run's
+    /// exit is always reported, even if the run never started or was lost.
+    fn start(&self, id: InstanceId, generation: u64) -> DriverFuture<'_, ()>;
+
+    /// Asks the run to exit and kills it after `grace`. May return before the exit.
+    fn stop(&self, id: InstanceId, grace: Millis) -> DriverFuture<'_, ()>;
+
+    /// Forgets a run that has finished or was only prepared. The disk stays.
+    fn release(&self, id: InstanceId) -> DriverFuture<'_, ()>;
+
+    /// Removes everything of a released instance except its logs, which belong to the worker.
+    fn destroy(&self, id: InstanceId) -> DriverFuture<'_, ()>;
+
+    /// The run's resource usage, or `NotFound` if the instance is not running.
+    fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage>;
+
+    /// Returns a non-blocking stream socket connected to a TCP port inside the instance. Fails with
+    /// `NotFound` if the port is closed or the instance is not running.
+    fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd>;
+
+    /// Commands inside instances, if supported.
+    fn exec(&self) -> Option<&dyn ExecFacet> {
+        None
+    }
+
+    /// File access and channels, if supported.
+    fn files(&self) -> Option<&dyn FilesFacet> {
+        None
+    }
+
+    /// Disk snapshots, if supported.
+    fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
+        None
+    }
+}

@@ -1,0 +1,85 @@
+//! The resources that the worker provides for a run.
+
+use std::path::PathBuf;
+
+use prism_runtime::Volume;
+use prism_spec::ImageRef;
+use prism_types::Env;
+
+/// The disk that a run starts with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DiskSource {
+    /// A new disk, replacing any earlier one.
+    Empty,
+    /// A new disk from an archive that [`crate::SnapshotFacet::save`] wrote.
+    Snapshot(PathBuf),
+    /// The disk of the previous run.
+    Existing,
+}
+
+/// Where a driver writes output. The worker serves, redacts and removes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogTarget {
+    /// A directory that the driver creates on first output. It holds segments named
+    /// `stdout.<offset>` and `stderr.<offset>`, with 20-digit offsets that continue across runs.
+    pub dir: PathBuf,
+    /// Bytes to retain per stream. The driver removes older segments.
+    pub max_bytes: u64,
+}
+
+/// Environment variables for secrets and GPUs.
+#[derive(Clone, Debug, Default)]
+pub struct StagedEnv {
+    /// Variables that override those of the image and the spec.
+    pub values: Env,
+    /// Directories to append to search paths such as `PATH`.
+    pub search_paths: Env,
+}
+
+impl StagedEnv {
+    /// Adds the variables to `env`.
+    pub fn apply_to(&self, env: &mut Env) {
+        env.extend(self.values.iter());
+        for (name, dir) in self.search_paths.iter() {
+            let path = env.get(name).map(|before| format!("{before}:{dir}"));
+            env.set(name, path.as_deref().unwrap_or(dir));
+        }
+    }
+}
+
+/// Everything that a run needs besides its spec.
+#[derive(Clone, Debug)]
+pub struct StagedInstance {
+    /// The disk to start with.
+    pub disk: DiskSource,
+    /// Overrides the spec's image with that of the existing disk or the snapshot.
+    pub image: Option<ImageRef>,
+    /// Receives the main program's output.
+    pub logs: LogTarget,
+    /// Read-only directories to overlay on the image, topmost first.
+    pub layers: Vec<PathBuf>,
+    /// Host paths to mount, including secret files.
+    pub volumes: Vec<Volume>,
+    /// Device files that the run may use.
+    pub devices: Vec<PathBuf>,
+    /// Configuration directory of the network relay, if the run has network access.
+    pub network: Option<PathBuf>,
+    /// Variables for the main program.
+    pub env: StagedEnv,
+}
+
+impl StagedInstance {
+    /// A run without attachments.
+    pub fn new(disk: DiskSource, logs: LogTarget) -> Self {
+        Self {
+            disk,
+            image: None,
+            logs,
+            layers: Vec::new(),
+            volumes: Vec::new(),
+            devices: Vec::new(),
+            network: None,
+            env: StagedEnv::default(),
+        }
+    }
+}

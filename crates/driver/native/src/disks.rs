@@ -1,0 +1,82 @@
+//! Creates and removes the scratch directories of instances. Blocking.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use prism_driver::{DiskSource, DriverError, DriverResult};
+use prism_runtime::Scratch;
+use prism_spec::InstanceSpec;
+use prism_types::{Bytes, InstanceId, RunId};
+
+use crate::events::instance_of;
+use crate::{NativeHost, lock};
+
+const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
+
+pub(crate) fn disk_limit(spec: &InstanceSpec) -> Bytes {
+    match spec.resources.disk {
+        Bytes(0) => Scratch::DEFAULT_DISK,
+        bytes => bytes,
+    }
+}
+
+impl NativeHost {
+    pub(crate) fn scratch_dir(&self, id: InstanceId) -> PathBuf {
+        self.config
+            .data_dir
+            .join("scratch")
+            .join(RunId::sandbox(id).as_str())
+    }
+
+    pub(crate) fn require_disks(&self) -> DriverResult<()> {
+        match self.config.in_memory {
+            true => Err(DriverError::Unsupported(IN_MEMORY.to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn prepare_disk(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        source: &DiskSource,
+    ) -> DriverResult<()> {
+        let dir = self.scratch_dir(id);
+        if *source != DiskSource::Existing && dir.exists() {
+            self.files.discard(&dir)?;
+        }
+        match source {
+            DiskSource::Empty => self.spares.take(&dir),
+            DiskSource::Snapshot(archive) => {
+                self.require_disks()?;
+                self.files.restore(archive, &dir)?;
+            }
+            DiskSource::Existing if spec.is_sandbox() => self.require_disks()?,
+            // A program can restart without its files.
+            DiskSource::Existing => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remove_disk(&self, id: InstanceId) -> DriverResult<()> {
+        let dir = self.scratch_dir(id);
+        let had_channel = lock(&self.had_channel).contains(&id);
+        if had_channel || !self.spares.recycle(&*self.files, &dir) {
+            self.files.discard(&dir)?;
+        }
+        lock(&self.had_channel).remove(&id);
+        Ok(())
+    }
+
+    pub(crate) fn remove_disks_except(&self, keep: &BTreeSet<InstanceId>) {
+        let entries = std::fs::read_dir(self.config.data_dir.join("scratch"));
+        for entry in entries.into_iter().flatten().flatten() {
+            let id = entry.file_name().to_str().and_then(instance_of);
+            if id.is_some_and(|id| !keep.contains(&id))
+                && let Err(e) = self.files.discard(&entry.path())
+            {
+                tracing::warn!(path = %entry.path().display(), error = %e, "could not remove leftover files; trying again at the next start");
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The lifecycle calls. Those that only send a message to the runtime need no blocking thread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use prism_driver::{
+    Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet, Fingerprint,
+    ObservedRun, SnapshotFacet, StagedInstance, Usage,
+};
+use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
+use prism_types::{Endpoint, InstanceId, Millis, RunId};
+
+use crate::{NativeDriver, NativeHost};
+
+impl NativeDriver {
+    fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&NativeHost) -> DriverResult<T> + Send + 'static,
+    ) -> DriverFuture<'_, T> {
+        let host = Arc::clone(&self.host);
+        Box::pin(async move {
+            let done = tokio::task::spawn_blocking(move || work(&host)).await;
+            done.unwrap_or_else(|e| Err(DriverError::Unavailable(format!("internal error: {e}"))))
+        })
+    }
+}
+
+impl Driver for NativeDriver {
+    fn kinds(&self) -> Vec<String> {
+        vec![ContainerSpec::KIND.to_owned(), ProcessSpec::KIND.to_owned()]
+    }
+
+    fn fingerprint(&self) -> DriverFuture<'_, Fingerprint> {
+        Box::pin(async move {
+            let mut kinds = BTreeSet::from_iter(self.kinds());
+            if !self.host.runtime.supports_workloads() {
+                kinds.remove(ProcessSpec::KIND);
+            }
+            Ok(Fingerprint { kinds })
+        })
+    }
+
+    fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>> {
+        Box::pin(async move {
+            if self.host.config.precreate_disks {
+                let host = Arc::clone(&self.host);
+                tokio::task::spawn_blocking(move || host.spares.fill(&*host.files));
+            }
+            self.blocking(move |host| host.router.recover(&*host.runtime, events))
+                .await
+        })
+    }
+
+    fn remove_leftovers(&self, keep: BTreeSet<InstanceId>) -> DriverFuture<'_, ()> {
+        self.blocking(move |host| {
+            host.remove_disks_except(&keep);
+            Ok(())
+        })
+    }
+
+    fn prepare<'a>(
+        &'a self,
+        id: InstanceId,
+        spec: &'a InstanceSpec,
+        staged: &'a StagedInstance,
+    ) -> DriverFuture<'a, Option<ImageRef>> {
+        let (spec, staged) = (spec.clone(), staged.clone());
+        self.blocking(move |host| {
+            let disk = staged.disk.clone();
+            let (launch, pinned_image) = host.build_launch(id, &spec, staged)?;
+            if !host.router.has_run(id) {
+                host.prepare_disk(id, &spec, &disk)?;
+                host.router.set_prepared(id, launch);
+            }
+            Ok(pinned_image)
+        })
+    }
+
+    fn start(&self, id: InstanceId, _generation: u64) -> DriverFuture<'_, ()> {
+        Box::pin(async move { self.host.router.launch(&*self.host.runtime, id) })
+    }
+
+    fn stop(&self, id: InstanceId, grace: Millis) -> DriverFuture<'_, ()> {
+        Box::pin(async move { self.host.runtime.stop(&[RunId::sandbox(id)], grace) })
+    }
+
+    fn release(&self, id: InstanceId) -> DriverFuture<'_, ()> {
+        Box::pin(async move {
+            self.host.router.set_released(id);
+            self.host.runtime.forget(&[RunId::sandbox(id)])
+        })
+    }
+
+    fn destroy(&self, id: InstanceId) -> DriverFuture<'_, ()> {
+        self.blocking(move |host| {
+            host.router.remove(id);
+            host.remove_disk(id)
+        })
+    }
+
+    fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {
+        self.blocking(move |host| host.runtime.usage(&RunId::sandbox(id)))
+    }
+
+    fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
+        self.blocking(move |host| {
+            let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
+            Ok(host.files.open(&run, Endpoint::Connect(port), disk)?.socket)
+        })
+    }
+
+    fn exec(&self) -> Option<&dyn ExecFacet> {
+        Some(&*self.host)
+    }
+
+    fn files(&self) -> Option<&dyn FilesFacet> {
+        Some(&*self.host)
+    }
+
+    fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
+        Some(&*self.host)
+    }
+}

@@ -1,0 +1,124 @@
+//! Execs, files, channels and snapshots.
+
+use std::io;
+use std::path::Path;
+
+use prism_driver::{
+    DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, Opened, Saved,
+    SnapshotFacet,
+};
+use prism_runtime::Exec;
+use prism_spec::InstanceSpec;
+use prism_types::{Endpoint, InstanceId, RunId};
+
+use crate::disks::disk_limit;
+use crate::{NativeHost, lock};
+
+fn exec_run(id: InstanceId, exec: &str) -> DriverResult<RunId> {
+    RunId::exec(id, exec).map_err(|e| DriverError::Invalid(e.to_string()))
+}
+
+impl ExecFacet for NativeHost {
+    fn spawn(&self, id: InstanceId, spec: &InstanceSpec, command: ExecCommand) -> DriverResult<()> {
+        self.runtime.exec(Exec {
+            id: exec_run(id, &command.id)?,
+            inside: RunId::sandbox(id),
+            timeout: command.timeout,
+            logs: command.logs.dir.clone(),
+            log_bytes: command.logs.max_bytes,
+            program: self.build_program(spec, command)?,
+        })
+    }
+
+    fn input(&self, id: InstanceId, exec: &str, bytes: &[u8], eof: bool) -> DriverResult<()> {
+        self.runtime.input(&exec_run(id, exec)?, bytes, eof)
+    }
+
+    fn signal(&self, id: InstanceId, exec: &str, signal: i32) -> DriverResult<()> {
+        self.runtime.signal(&exec_run(id, exec)?, signal)
+    }
+
+    fn resize(&self, id: InstanceId, exec: &str, rows: u16, columns: u16) -> DriverResult<()> {
+        self.runtime.resize(&exec_run(id, exec)?, rows, columns)
+    }
+
+    fn release_exec(&self, id: InstanceId, exec: &str) -> DriverResult<()> {
+        self.runtime.forget(&[exec_run(id, exec)?])
+    }
+}
+
+impl FilesFacet for NativeHost {
+    fn read(
+        &self,
+        id: InstanceId,
+        path: &str,
+        offset: u64,
+        max: usize,
+    ) -> DriverResult<(Vec<u8>, bool)> {
+        self.files.read(&RunId::sandbox(id), path, offset, max)
+    }
+
+    fn write(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        path: &str,
+        data: &[u8],
+        mode: u32,
+    ) -> DriverResult<()> {
+        let before = self.stat(id, path).map_or(0, |old| old.size);
+        if let more @ 1.. = (data.len() as u64).saturating_sub(before) {
+            let disk = (self.scratch_dir(id), disk_limit(spec).0);
+            self.files.take_room(disk, more)?;
+        }
+        self.files.write(&RunId::sandbox(id), path, data, mode)
+    }
+
+    fn list(&self, id: InstanceId, path: &str) -> DriverResult<Vec<Entry>> {
+        self.files.list(&RunId::sandbox(id), path)
+    }
+
+    fn stat(&self, id: InstanceId, path: &str) -> DriverResult<Entry> {
+        self.files.stat(&RunId::sandbox(id), path)
+    }
+
+    fn mkdir(&self, id: InstanceId, path: &str) -> DriverResult<()> {
+        self.files.mkdir(&RunId::sandbox(id), path)
+    }
+
+    fn remove(&self, id: InstanceId, path: &str) -> DriverResult<()> {
+        self.files.remove(&RunId::sandbox(id), path)
+    }
+
+    fn open_channel(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        to: Endpoint,
+    ) -> DriverResult<Opened> {
+        lock(&self.had_channel).insert(id);
+        let disk = (self.scratch_dir(id), disk_limit(spec).0);
+        self.files.open(&RunId::sandbox(id), to, disk)
+    }
+
+    fn has_disk(&self, id: InstanceId) -> bool {
+        self.scratch_dir(id).exists()
+    }
+
+    fn link_disk(&self, id: InstanceId, link: &Path) -> io::Result<()> {
+        let dir = self.scratch_dir(id);
+        // A relative link survives a move of the data directory.
+        let base = link.parent().and_then(Path::parent);
+        match base.and_then(|base| dir.strip_prefix(base).ok()) {
+            Some(relative) => std::os::unix::fs::symlink(Path::new("..").join(relative), link),
+            None => std::os::unix::fs::symlink(&dir, link),
+        }
+    }
+}
+
+impl SnapshotFacet for NativeHost {
+    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<Saved> {
+        self.require_disks()?;
+        self.files.snapshot(&self.scratch_dir(id), archive)
+    }
+}

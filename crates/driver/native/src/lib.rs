@@ -1,0 +1,102 @@
+//! The driver for the `process` and `container` kinds, on Prism's own sandbox runtime.
+//!
+//! An instance is the run `s.<id>`, with its disk in `scratch/s.<id>`. The runtime also runs the
+//! worker's tasks, so it must be opened with the sink of [`EventRouter::new`].
+
+#![forbid(unsafe_code)]
+
+mod disks;
+mod driver;
+mod events;
+mod facets;
+mod launch;
+mod spares;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use prism_driver::{DriverError, DriverResult};
+use prism_runtime::{HostFiles, Runtime};
+use prism_types::InstanceId;
+
+pub use events::EventRouter;
+use spares::SparePool;
+
+/// Settings of a [`NativeDriver`].
+#[derive(Clone, Debug)]
+pub struct NativeConfig {
+    /// The parent of `scratch/` and `spares/`.
+    pub data_dir: PathBuf,
+    /// Keep files in memory, because the data directory does not support overlayfs.
+    pub in_memory: bool,
+    /// Create scratch directories in advance, for bursts of starts.
+    pub precreate_disks: bool,
+}
+
+impl NativeConfig {
+    /// Files on disk, and nothing created in advance.
+    pub fn new(data_dir: PathBuf) -> Self {
+        Self {
+            data_dir,
+            in_memory: false,
+            precreate_disks: false,
+        }
+    }
+}
+
+/// Runs instances as sandboxes of a [`Runtime`].
+pub struct NativeDriver {
+    host: Arc<NativeHost>,
+}
+
+/// The state that the driver shares with its blocking threads.
+struct NativeHost {
+    config: NativeConfig,
+    runtime: Arc<dyn Runtime>,
+    files: Arc<dyn HostFiles>,
+    router: Arc<EventRouter>,
+    spares: SparePool,
+    /// A channel's helper may outlive the instance, so these disks are never reused.
+    had_channel: Mutex<BTreeSet<InstanceId>>,
+}
+
+impl NativeDriver {
+    /// Opens the driver on a runtime whose events go to `router`.
+    ///
+    /// # Errors
+    /// `Unavailable` if its directories cannot be created.
+    pub fn open(
+        config: NativeConfig,
+        runtime: Arc<dyn Runtime>,
+        files: Arc<dyn HostFiles>,
+        router: Arc<EventRouter>,
+    ) -> DriverResult<Self> {
+        let dir = &config.data_dir;
+        let spares = std::fs::create_dir_all(dir.join("scratch"))
+            .and_then(|()| SparePool::open(dir.join("spares")))
+            .map_err(|e| DriverError::Unavailable(format!("cannot use {}: {e}", dir.display())))?;
+        router.attach(&runtime);
+        let host = Arc::new(NativeHost {
+            config,
+            runtime,
+            files,
+            router,
+            spares,
+            had_channel: Mutex::default(),
+        });
+        Ok(Self { host })
+    }
+}
+
+impl std::fmt::Debug for NativeDriver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("NativeDriver")
+            .field(&self.host.config)
+            .finish()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

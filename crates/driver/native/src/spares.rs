@@ -1,0 +1,67 @@
+//! A pool of empty scratch directories, created in advance and reused because creating and removing
+//! directories is slow. Blocking.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use prism_runtime::{HostFiles, each_apart, make_own};
+
+use crate::lock;
+
+const MAX_SPARES: usize = 1024;
+const PRECREATED: usize = 64;
+
+pub(crate) struct SparePool {
+    dir: PathBuf,
+    free: Mutex<BTreeSet<u64>>,
+    next: AtomicU64,
+}
+
+impl SparePool {
+    /// Creates an empty pool, removing anything in `dir`.
+    pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
+        if let Err(e) = std::fs::remove_dir_all(&dir)
+            && e.kind() != io::ErrorKind::NotFound
+        {
+            return Err(e);
+        }
+        make_own(&dir)?;
+        each_apart(&dir)?;
+        Ok(Self {
+            dir,
+            free: Mutex::default(),
+            next: AtomicU64::new(1),
+        })
+    }
+
+    /// Adds the directory that `create` makes, unless the pool has `limit` already.
+    fn add(&self, limit: usize, create: impl FnOnce(&Path) -> bool) -> bool {
+        if lock(&self.free).len() >= limit {
+            return false;
+        }
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        create(&self.dir.join(number.to_string())) && lock(&self.free).insert(number)
+    }
+
+    pub(crate) fn fill(&self, files: &dyn HostFiles) {
+        while self.add(PRECREATED, |to| files.fresh(to)) {}
+    }
+
+    /// Moves a spare to `to`. Without one, the runtime creates the directory.
+    pub(crate) fn take(&self, to: &Path) {
+        let spare = lock(&self.free).pop_last();
+        if let Some(number) = spare
+            && let Err(e) = std::fs::rename(self.dir.join(number.to_string()), to)
+        {
+            tracing::debug!(error = %e, "a spare scratch directory could not be used");
+        }
+    }
+
+    /// Empties a directory into the pool. If this returns false, the caller must remove it.
+    pub(crate) fn recycle(&self, files: &dyn HostFiles, from: &Path) -> bool {
+        self.add(MAX_SPARES, |to| from.exists() && files.recycle(from, to))
+    }
+}

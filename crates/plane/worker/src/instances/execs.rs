@@ -1,0 +1,68 @@
+//! Builds commands for drivers and handles their exits.
+
+use std::sync::Arc;
+
+use prism_driver::{Driver, DriverError, DriverResult, ExecCommand};
+use prism_lifecycle::{Input, SavedInstance};
+use prism_types::{InstanceId, RunReport};
+
+use super::handle::ExecutorInbox;
+use super::{log_target, probes};
+use crate::session::Shared;
+use crate::staging::secrets;
+
+/// A command with the instance's image, secrets and GPUs. Blocking.
+pub(crate) fn base_command(
+    shared: &Shared,
+    record: &SavedInstance,
+    exec: String,
+    argv: Vec<String>,
+) -> DriverResult<ExecCommand> {
+    let (id, spec) = (record.id, &*record.spec);
+    let values = secrets::variables(&shared.config, id.0, &spec.attached).map_err(|e| {
+        DriverError::Unavailable(format!(
+            "cannot read the sandbox's secrets: {e}; stop the sandbox and start it again"
+        ))
+    })?;
+    let logs = log_target(&shared.config, id, &exec);
+    Ok(ExecCommand {
+        image: record.pinned_image.clone(),
+        staged_env: shared.gpus.instance_env(id, spec, values),
+        ..ExecCommand::new(exec, argv, logs)
+    })
+}
+
+/// Records an exit, then removes surplus output and releases the command.
+pub(super) fn on_exit(
+    shared: &Arc<Shared>,
+    inbox: &ExecutorInbox,
+    driver: Arc<dyn Driver>,
+    (id, exec): (InstanceId, String),
+    mut report: RunReport,
+) {
+    let probe = probes::token_of(&exec);
+    if probe.is_none() {
+        secrets::note_instance_refusals(&shared.config, id, &mut report);
+        if let Err(e) = shared.table.exec_over(id, &exec, report.clone()) {
+            // The driver replays an exit that is not released.
+            tracing::warn!(sandbox = %id, exec, error = %e, "could not save an exec record");
+            return;
+        }
+    }
+    let (shared, inbox) = (Arc::clone(shared), inbox.clone());
+    tokio::task::spawn_blocking(move || {
+        let surplus = match probe {
+            Some(token) => {
+                let result = probes::command_result(&shared.config, id, &exec, &report);
+                inbox.input(Input::Probed { id, token, result });
+                vec![exec.clone()]
+            }
+            None => shared.table.surplus(id, shared.config.log_bytes),
+        };
+        for old in surplus {
+            let _may_have_no_output =
+                std::fs::remove_dir_all(log_target(&shared.config, id, &old).dir);
+        }
+        let _replayed_by_recovery = driver.exec().map(|facet| facet.release_exec(id, &exec));
+    });
+}

@@ -1,0 +1,160 @@
+//! Starts and stops the executor's thread, and carries messages to it.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use prism_driver::{DriverError, DriverEvent, DriverResult};
+use prism_lifecycle::Input;
+use prism_protocol::ToControl;
+use prism_spec::ImageRef;
+use prism_types::{InstanceId, InstanceStatus};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::executor::InstanceExecutor;
+use crate::session::Shared;
+
+/// Senders cannot wait, so this is far above the few messages that each instance has outstanding.
+/// Unused capacity takes no memory.
+const QUEUE_LIMIT: usize = 1 << 22;
+
+/// Maximum wait for blocking work at shutdown. Recovery handles the rest.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+/// The instances that a greeting lists.
+pub(crate) type InstanceHoldings = Vec<(InstanceId, Option<InstanceStatus>)>;
+
+pub(super) enum ExecutorMessage {
+    Input(Input),
+    /// An event from the driver with this index.
+    Event(usize, DriverEvent),
+    /// A start has created the disk. The reply is the result of saving the record.
+    Prepared(
+        InstanceId,
+        Option<ImageRef>,
+        oneshot::Sender<Result<(), String>>,
+    ),
+    OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceHoldings>),
+    /// Kill a run that overfills a volume, with this explanation.
+    VolumeFull(InstanceId, String),
+}
+
+#[derive(Clone)]
+pub(super) struct ExecutorInbox(mpsc::Sender<ExecutorMessage>);
+
+impl ExecutorInbox {
+    pub(super) fn send(&self, message: ExecutorMessage) {
+        if let Err(mpsc::error::TrySendError::Full(_)) = self.0.try_send(message) {
+            tracing::error!(
+                "the instance executor is stuck and has lost a message; restart prismd"
+            );
+        }
+    }
+
+    pub(super) fn input(&self, input: Input) {
+        self.send(ExecutorMessage::Input(input));
+    }
+}
+
+/// The statuses to send in one session. Dropping this closes the session.
+pub(crate) struct StatusQueue {
+    statuses: mpsc::Receiver<ToControl>,
+    inbox: ExecutorInbox,
+}
+
+impl StatusQueue {
+    pub(crate) async fn next(&mut self) -> Option<ToControl> {
+        self.statuses.recv().await
+    }
+}
+
+impl Drop for StatusQueue {
+    fn drop(&mut self) {
+        self.inbox.input(Input::SessionClosed);
+    }
+}
+
+/// Dropping this stops the executor and waits for its thread. Instances keep running.
+pub(crate) struct ExecutorHandle {
+    inbox: ExecutorInbox,
+    stop: CancellationToken,
+    thread: Option<JoinHandle<()>>,
+}
+
+fn start_failed(e: impl std::fmt::Display) -> DriverError {
+    DriverError::Unavailable(format!("cannot start the instance executor: {e}"))
+}
+
+impl ExecutorHandle {
+    /// Starts the executor and waits until it has recovered all instances.
+    pub(crate) fn start(shared: Arc<Shared>) -> DriverResult<Self> {
+        let (sender, messages) = mpsc::channel(QUEUE_LIMIT);
+        let (inbox, stop) = (ExecutorInbox(sender), CancellationToken::new());
+        let (ready, recovered) = std::sync::mpsc::sync_channel(1);
+        let (own_inbox, stopped) = (inbox.clone(), stop.clone());
+        let work = move || {
+            let runtime = match tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+            {
+                Ok(runtime) => runtime,
+                Err(e) => return drop(ready.send(Err(start_failed(e)))),
+            };
+            match runtime.block_on(InstanceExecutor::recover(shared, own_inbox)) {
+                Ok(executor) => {
+                    drop(ready.send(Ok(())));
+                    runtime.block_on(executor.run(messages, stopped));
+                }
+                Err(e) => drop(ready.send(Err(e))),
+            }
+            runtime.shutdown_timeout(SHUTDOWN_WAIT);
+        };
+        let thread = std::thread::Builder::new().name("instances".to_owned());
+        let thread = Some(thread.spawn(work).map_err(start_failed)?);
+        let handle = Self {
+            inbox,
+            stop,
+            thread,
+        };
+        recovered.recv().map_err(start_failed)?.map(|()| handle)
+    }
+
+    pub(crate) fn input(&self, input: Input) {
+        self.inbox.input(input);
+    }
+
+    pub(crate) fn kill_for_volume(&self, id: InstanceId, why: String) {
+        self.inbox.send(ExecutorMessage::VolumeFull(id, why));
+    }
+
+    /// Returns `None` if the executor has stopped.
+    pub(crate) async fn open_session(&self) -> Option<(InstanceHoldings, StatusQueue)> {
+        let (sender, statuses) = mpsc::channel(QUEUE_LIMIT);
+        let (reply, holdings) = oneshot::channel();
+        let inbox = self.inbox.clone();
+        inbox.send(ExecutorMessage::OpenSession(sender, reply));
+        let queue = StatusQueue { statuses, inbox };
+        Some((holdings.await.ok()?, queue))
+    }
+
+    /// Stops the executor, so that it does not restart the runs that a shutdown ends.
+    pub(crate) fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    /// Raises a panic of the executor's thread in the caller.
+    pub(crate) fn assert_alive(&self) {
+        assert!(
+            self.stop.is_cancelled() || !self.inbox.0.is_closed(),
+            "the instance executor panicked"
+        );
+    }
+}
+
+impl Drop for ExecutorHandle {
+    fn drop(&mut self) {
+        self.stop();
+        let _panic_was_logged = self.thread.take().map(JoinHandle::join);
+    }
+}

@@ -1,0 +1,33 @@
+//! Runs this node's instances. The executor carries out the instance manager's effects on its own
+//! thread, so that it needs no session and its journal writes delay nothing else.
+
+mod drivers;
+mod execs;
+mod executor;
+mod handle;
+mod operations;
+mod probes;
+mod readers;
+mod start;
+mod table;
+mod unknown;
+
+use prism_driver::LogTarget;
+use prism_types::InstanceId;
+
+pub(crate) use drivers::DriverSet;
+pub(crate) use execs::base_command;
+pub(crate) use handle::{ExecutorHandle, InstanceHoldings};
+pub(crate) use readers::Readers;
+pub(crate) use table::{ExecRecord, InstanceTable};
+
+/// The log name of an instance's main program. No exec ID contains an underscore.
+pub(crate) const MAIN_LOG: &str = "_main";
+
+/// Where the output of an exec or of the main program is stored.
+pub(crate) fn log_target(config: &crate::Config, id: InstanceId, name: &str) -> LogTarget {
+    LogTarget {
+        dir: crate::launch::exec_logs(&config.data_dir, id, name),
+        max_bytes: config.log_bytes,
+    }
+}

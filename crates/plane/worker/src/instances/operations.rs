@@ -1,0 +1,101 @@
+//! Stops, releases and destroys instances. The manager retries an operation that fails.
+
+use std::sync::Arc;
+
+use prism_driver::{Driver, DriverResult};
+use prism_lifecycle::{ObservedRun, SavedInstance};
+use prism_types::{InstanceId, Millis};
+
+use super::{MAIN_LOG, log_target};
+use crate::redact::Redactor;
+use crate::session::Shared;
+use crate::staging::{self, secrets};
+
+pub(super) const PANICKED: &str = "internal error: an operation on the instance panicked";
+
+pub(super) async fn blocking<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    work: impl FnOnce(&Shared) -> T + Send + 'static,
+) -> Result<T, String> {
+    let shared = Arc::clone(shared);
+    let done = tokio::task::spawn_blocking(move || work(&shared)).await;
+    done.map_err(|_| PANICKED.to_owned())
+}
+
+fn logged(instance: InstanceId, verb: &str, result: DriverResult<()>) -> Result<(), String> {
+    result.map_err(|e| {
+        tracing::warn!(%instance, error = %e, "could not {verb} an instance; trying again later");
+        e.to_string()
+    })
+}
+
+pub(super) async fn stop(
+    shared: Arc<Shared>,
+    record: SavedInstance,
+    grace: Millis,
+) -> Result<(), String> {
+    let registered = shared
+        .drivers
+        .find(&record.spec)
+        .map_err(|e| e.to_string())?;
+    logged(
+        record.id,
+        "stop",
+        registered.driver.stop(record.id, grace).await,
+    )
+}
+
+pub(super) async fn release(shared: Arc<Shared>, record: SavedInstance) -> Result<(), String> {
+    let id = record.id;
+    shared.channels.close_all(id);
+    shared.gpus.release_instance(id);
+    if !record.spec.attached.secrets.is_empty() {
+        let redactor = Redactor::of_owner(&shared.config, id.0);
+        let logs = log_target(&shared.config, id, MAIN_LOG).dir;
+        if let Err(e) = blocking(&shared, move |_| redactor.files(&logs)).await? {
+            tracing::warn!(instance = %id, error = %e, "could not redact secrets from the output");
+        }
+    }
+    // A restart reuses the secrets, because the leader may be unreachable.
+    if !shared.table.is_active(id) {
+        secrets::remove(&shared.config, id.0);
+    }
+    match shared.drivers.find(&record.spec) {
+        Ok(registered) => logged(id, "release", registered.driver.release(id).await),
+        Err(_no_driver_has_a_run) => Ok(()),
+    }
+}
+
+pub(super) async fn destroy(shared: Arc<Shared>, record: SavedInstance) -> Result<(), String> {
+    let id = record.id;
+    if let Some(snapshot) = record.spec.snapshot() {
+        crate::service::use_snapshot(&shared.config.data_dir, snapshot);
+    }
+    if shared.readers.has_reader(id) {
+        blocking(&shared, move |shared| shared.readers.wait_for(id)).await?;
+    }
+    shared.channels.close_all(id);
+    secrets::remove(&shared.config, id.0);
+    let mut removed = Ok(());
+    // A driver that is registered again later removes the files as leftovers.
+    if let Ok(registered) = shared.drivers.find(&record.spec) {
+        let _permit = registered.removals.acquire().await;
+        removed = registered.driver.destroy(id).await;
+    }
+    if staging::kept(&shared.config, id.0).exists() {
+        blocking(&shared, move |shared| staging::forget(shared, id.0)).await?;
+    }
+    logged(id, "remove", removed)
+}
+
+/// Ends a run that has no record. Its files stay until the daemon's next start.
+pub(super) async fn end_orphan(driver: Arc<dyn Driver>, id: InstanceId, run: ObservedRun) {
+    let result = match run {
+        ObservedRun::Running { .. } => {
+            tracing::warn!(instance = %id, "stopping an instance that is missing from the journal; the next start of prismd removes its files");
+            driver.stop(id, prism_types::GRACE).await
+        }
+        ObservedRun::Exited(_) => driver.release(id).await,
+    };
+    let _found_again_by_recovery = logged(id, "stop", result);
+}

@@ -1,0 +1,175 @@
+//! Runs health probes through an instance's driver.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_driver::DriverResult;
+use prism_lifecycle::{Input, SavedInstance};
+use prism_protocol::Stream;
+use prism_spec::HealthProbe;
+use prism_types::{ExitStatus, InstanceId, Millis, RunReport, StopCause};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use super::handle::ExecutorInbox;
+use super::operations::blocking;
+use super::{base_command, log_target};
+use crate::Config;
+use crate::redact::Redactor;
+use crate::session::Shared;
+
+/// Precedes the token in a probe's exec ID. No user's exec ID contains a dot.
+const EXEC_PREFIX: &str = "probe.";
+const MAX_RESPONSE_BYTES: u64 = 64 << 10;
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
+const DETAIL_BYTES: u64 = 200;
+
+pub(super) fn token_of(exec: &str) -> Option<u64> {
+    exec.strip_prefix(EXEC_PREFIX)?.parse().ok()
+}
+
+/// Sends no result after a timeout, which the manager detects itself.
+pub(super) async fn run(
+    shared: Arc<Shared>,
+    inbox: ExecutorInbox,
+    record: SavedInstance,
+    token: u64,
+    probe: HealthProbe,
+    timeout: Millis,
+) {
+    let id = record.id;
+    let answer = |result| inbox.input(Input::Probed { id, token, result });
+    let work = async {
+        match probe {
+            HealthProbe::Tcp { port } => {
+                connect(&shared, &record, port).await?;
+                answer(Ok(()));
+            }
+            HealthProbe::Http { port, path } => {
+                let socket = connect(&shared, &record, port).await?;
+                let mut stream = TcpStream::from_std(socket.into()).map_err(|e| e.to_string())?;
+                let result = http_get(&mut stream, port, &path).await;
+                answer(result.map_err(|e| format!("GET {path} on port {port}: {e}")));
+                // Closing with unread data resets the connection, which servers log as an error.
+                let mut rest = stream.take(MAX_RESPONSE_BYTES);
+                drop(tokio::io::copy(&mut rest, &mut tokio::io::sink()).await);
+            }
+            // The command's exit event carries the result.
+            HealthProbe::Command(argv) => {
+                let record = record.clone();
+                let spawn = move |shared: &Shared| -> DriverResult<()> {
+                    let exec = format!("{EXEC_PREFIX}{token}");
+                    let mut command = base_command(shared, &record, exec, argv)?;
+                    command.timeout = Some(timeout);
+                    command.logs.max_bytes = MAX_OUTPUT_BYTES;
+                    shared
+                        .drivers
+                        .exec(&record.spec)?
+                        .spawn(id, &record.spec, command)
+                };
+                blocking(&shared, spawn).await?.map_err(|e| e.to_string())?;
+            }
+        }
+        Ok::<(), String>(())
+    };
+    if let Ok(Err(error)) = tokio::time::timeout(Duration::from_millis(timeout.0), work).await {
+        answer(Err(error));
+    }
+}
+
+async fn connect(shared: &Shared, record: &SavedInstance, port: u16) -> Result<OwnedFd, String> {
+    let registered = shared
+        .drivers
+        .find(&record.spec)
+        .map_err(|e| e.to_string())?;
+    let socket = registered.driver.connect(record.id, port).await;
+    socket.map_err(|e| e.to_string())
+}
+
+async fn http_get(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    port: u16,
+    path: &str,
+) -> Result<(), String> {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: localhost:{port}\r\nUser-Agent: prism-health\r\nConnection: close\r\n\r\n"
+    );
+    stream
+        .write_all(request.as_bytes())
+        .await
+        .map_err(|e| e.to_string())?;
+    let mut lines = BufReader::new(stream.take(MAX_RESPONSE_BYTES)).lines();
+    let mut in_interim_response = false;
+    while let Some(line) = lines.next_line().await.map_err(|e| e.to_string())? {
+        if in_interim_response {
+            in_interim_response = !line.is_empty();
+            continue;
+        }
+        let status = line
+            .strip_prefix("HTTP/")
+            .and_then(|rest| rest.split(' ').nth(1));
+        match status.and_then(|status| status.parse::<u16>().ok()) {
+            Some(100..200) => in_interim_response = true,
+            Some(200..400) => return Ok(()),
+            Some(status) => return Err(format!("status {status}")),
+            None => return Err("the response is not HTTP".to_owned()),
+        }
+    }
+    Err("the connection closed without a response".to_owned())
+}
+
+/// The result of a finished command probe, with the end of its output after a failure. Blocking.
+pub(super) fn command_result(
+    config: &Config,
+    id: InstanceId,
+    exec: &str,
+    report: &RunReport,
+) -> Result<(), String> {
+    let summary = match (report.cause, &report.exit) {
+        _ if report.failure().is_none() => return Ok(()),
+        (StopCause::StartFailed, _) => return Err(report.detail.clone()),
+        (StopCause::Timeout, _) => "the command timed out".to_owned(),
+        (_, ExitStatus::Code(code)) => format!("the command exited with status {code}"),
+        _ => "the command was killed".to_owned(),
+    };
+    let (stream, length) = match report.stderr_bytes {
+        0 => (Stream::Stdout, report.stdout_bytes),
+        length => (Stream::Stderr, length),
+    };
+    let (dir, offset) = (
+        log_target(config, id, exec).dir,
+        length.saturating_sub(DETAIL_BYTES),
+    );
+    let tail = Redactor::of_owner(config, id.0).read(&dir, stream, offset, DETAIL_BYTES as usize);
+    let tail =
+        String::from_utf8_lossy(&tail.unwrap_or_default().data).replace(char::is_control, " ");
+    Err(match tail.trim() {
+        "" => summary,
+        tail => format!("{summary}: {tail}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_http_probe_passes_on_a_final_status_below_400() {
+        for (response, passes) in [
+            ("HTTP/1.0 200 OK\r\n", true),
+            ("HTTP/1.1 302\r\n", true),
+            (
+                "HTTP/1.1 103 Hints\r\nLink: x\r\n\r\nHTTP/1.1 204\r\n",
+                true,
+            ),
+            ("HTTP/1.1 503 Busy\r\n", false),
+            ("SSH 200\r\n", false),
+            ("", false),
+        ] {
+            let mut stream = tokio::io::join(response.as_bytes(), tokio::io::sink());
+            let result = http_get(&mut stream, 80, "/").await;
+            assert_eq!(result.is_ok(), passes, "{response}");
+        }
+    }
+}

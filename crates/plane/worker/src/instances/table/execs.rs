@@ -1,0 +1,161 @@
+//! The exec records of the instance table.
+
+use std::io;
+
+use prism_protocol::{ExecInfo, ExecRequest};
+use prism_types::{InstanceId, RunReport, StopCause, TimeMs};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::{InstanceTable, JournalRecord, TableState};
+
+/// What is kept of an exec.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ExecRecord {
+    /// What was asked.
+    pub(crate) request: ExecRequest,
+    /// When it was asked, for the order.
+    pub(crate) asked: TimeMs,
+    /// Since when it runs.
+    pub(crate) started: Option<TimeMs>,
+    /// Its report.
+    pub(crate) report: Option<RunReport>,
+}
+
+impl ExecRecord {
+    pub(crate) fn info(&self) -> ExecInfo {
+        // One that ended while the daemon was down has only its report.
+        let ran = self
+            .report
+            .as_ref()
+            .filter(|report| report.cause != StopCause::StartFailed);
+        ExecInfo {
+            id: self.request.id.clone(),
+            argv: self.request.argv.clone(),
+            started: self.started.or(ran.map(|report| report.started)),
+            report: self.report.clone(),
+        }
+    }
+}
+
+impl TableState {
+    fn exec(&self, id: InstanceId, exec: &str) -> Option<&watch::Sender<ExecRecord>> {
+        let removed = || self.removed.get(&id).map(|(_, entry)| entry);
+        self.instances.get(&id).or_else(removed)?.execs.get(exec)
+    }
+
+    pub(super) fn load_exec(&mut self, id: InstanceId, mut exec: ExecRecord) {
+        // Journals of earlier releases have no notes.
+        if let Some(report) = exec.report.as_mut().filter(|r| r.notes.is_empty()) {
+            report.infer_legacy_notes();
+        }
+        if let Some(entry) = self.instances.get_mut(&id) {
+            entry.output.add(&exec);
+            entry
+                .execs
+                .insert(exec.request.id.clone(), watch::channel(exec).0);
+        }
+    }
+
+    /// Finishes the execs that ran before a reboot, which no driver remembers.
+    pub(super) fn mark_execs_lost(&mut self) {
+        for entry in self.instances.values_mut() {
+            for exec in entry.execs.values().filter(|e| e.borrow().report.is_none()) {
+                exec.send_modify(|record| {
+                    record.report = Some(RunReport {
+                        cause: StopCause::Lost,
+                        ..RunReport::not_started(record.asked, "its node was restarted")
+                    });
+                    entry.output.add(record);
+                });
+            }
+        }
+    }
+}
+
+impl InstanceTable {
+    /// Takes an exec in, or finds the one with its id. The flag says whether it is new. Blocking.
+    pub(crate) fn add_exec(
+        &self,
+        id: InstanceId,
+        request: &ExecRequest,
+        now: TimeMs,
+    ) -> io::Result<Option<(bool, watch::Receiver<ExecRecord>)>> {
+        let record = ExecRecord {
+            request: request.clone(),
+            asked: now,
+            started: None,
+            report: None,
+        };
+        let mut held = self.lock();
+        let Some(sandbox) = held.instances.get(&id) else {
+            return Ok(None);
+        };
+        if let Some(found) = sandbox.execs.get(&request.id) {
+            return Ok(Some((false, found.subscribe())));
+        }
+        held.append(&JournalRecord::Exec(id, Box::new(record.clone())))?;
+        let (sender, receiver) = watch::channel(record);
+        if let Some(sandbox) = held.instances.get_mut(&id) {
+            sandbox.execs.insert(request.id.clone(), sender);
+        }
+        Ok(Some((true, receiver)))
+    }
+
+    /// Watches an exec.
+    pub(crate) fn exec(&self, id: InstanceId, exec: &str) -> Option<watch::Receiver<ExecRecord>> {
+        self.lock().exec(id, exec).map(watch::Sender::subscribe)
+    }
+
+    /// Every exec of a sandbox, oldest first.
+    pub(crate) fn execs(&self, id: InstanceId) -> Option<Vec<ExecRecord>> {
+        let mut all: Vec<ExecRecord> = self
+            .lock()
+            .instances
+            .get(&id)?
+            .execs
+            .values()
+            .map(|s| s.borrow().clone())
+            .collect();
+        all.sort_by_key(|r| (r.asked, r.request.id.clone()));
+        Some(all)
+    }
+
+    /// Notes that an exec runs.
+    pub(crate) fn exec_started(&self, id: InstanceId, exec: &str, at: TimeMs) {
+        if let Some(sender) = self
+            .lock()
+            .instances
+            .get(&id)
+            .and_then(|s| s.execs.get(exec))
+        {
+            sender.send_modify(|r| r.started = Some(at));
+        }
+    }
+
+    /// Notes that an exec is over; its record is on disk when this returns. Blocking. With an error only those who wait for it
+    /// know; the runtime, which must not forget it then, tells of it again.
+    pub(crate) fn exec_over(
+        &self,
+        id: InstanceId,
+        exec: &str,
+        report: RunReport,
+    ) -> io::Result<()> {
+        let mut held = self.lock();
+        let Some(sender) = held.exec(id, exec) else {
+            return Ok(());
+        };
+        let record = ExecRecord {
+            report: Some(report),
+            ..sender.borrow().clone()
+        };
+        let noted = held.append(&JournalRecord::Exec(id, Box::new(record.clone())));
+        if let Some(sandbox) = held.instances.get_mut(&id) {
+            sandbox.output.add(&record);
+        }
+        if let Some(sender) = held.exec(id, exec) {
+            sender.send_replace(record);
+        }
+        noted
+    }
+}

@@ -1,0 +1,229 @@
+//! The records of this node's instances and execs, persisted in `sandboxes/journal`. The executor
+//! writes the instance records; the node service and the session read them.
+
+mod execs;
+mod old_output;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use prism_lifecycle::SavedInstance;
+use prism_spec::SandboxSpec;
+use prism_types::InstanceId;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::journal::Journal;
+
+pub(crate) use execs::ExecRecord;
+
+/// How long the execs of a removed instance can still be queried.
+const REMOVED_RETENTION: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum JournalRecord {
+    /// Written by earlier releases.
+    Sandbox(InstanceId, Box<SandboxSpec>),
+    Instance(Box<SavedInstance>),
+    /// Removes an instance and its execs.
+    Gone(InstanceId),
+    Exec(InstanceId, Box<ExecRecord>),
+}
+
+#[derive(Debug)]
+struct TableEntry {
+    record: SavedInstance,
+    output: old_output::OldOutput,
+    execs: BTreeMap<String, watch::Sender<ExecRecord>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct InstanceTable(Mutex<TableState>);
+
+#[derive(Debug)]
+struct TableState {
+    instances: BTreeMap<InstanceId, TableEntry>,
+    removed: BTreeMap<InstanceId, (Instant, TableEntry)>,
+    journal: Journal,
+    /// Instances whose last write failed, with the error.
+    unsaved: BTreeMap<InstanceId, String>,
+    /// Whether an instance was written since the last sync.
+    unsynced: bool,
+}
+
+impl TableState {
+    /// Returns the previous record.
+    fn insert(&mut self, record: SavedInstance) -> Option<SavedInstance> {
+        if let Some(entry) = self.instances.get_mut(&record.id) {
+            return Some(std::mem::replace(&mut entry.record, record));
+        }
+        let entry = TableEntry {
+            record,
+            output: old_output::OldOutput::default(),
+            execs: BTreeMap::new(),
+        };
+        self.instances.insert(entry.record.id, entry);
+        None
+    }
+
+    fn append(&mut self, record: &JournalRecord) -> io::Result<()> {
+        if self.journal.is_stale() {
+            self.compact()?;
+        }
+        self.journal.add(record)
+    }
+
+    fn compact(&mut self) -> io::Result<()> {
+        let mut all = Vec::new();
+        for (id, entry) in &self.instances {
+            if entry.record.needs_write(None) {
+                all.push(JournalRecord::Instance(Box::new(entry.record.clone())));
+                let execs = entry.execs.values();
+                all.extend(execs.map(|e| JournalRecord::Exec(*id, Box::new(e.borrow().clone()))));
+            }
+        }
+        self.journal.rewrite(&all)
+    }
+
+    /// Writes the instance's record or its removal. Returns whether that succeeded.
+    fn write(&mut self, id: InstanceId) -> bool {
+        let record = match self.instances.get(&id) {
+            Some(entry) => JournalRecord::Instance(Box::new(entry.record.clone())),
+            None => JournalRecord::Gone(id),
+        };
+        if let Err(e) = self.append(&record) {
+            if self.unsaved.insert(id, e.to_string()).is_none() {
+                tracing::warn!(instance = %id, error = %e, "could not save an instance record; trying again later");
+            }
+            return false;
+        }
+        self.unsaved.remove(&id);
+        self.unsynced = true;
+        true
+    }
+}
+
+impl InstanceTable {
+    pub(crate) fn load(dir: &Path) -> io::Result<Self> {
+        let (journal, records) = Journal::open::<JournalRecord>(&dir.join("journal"))?;
+        let mut state = TableState {
+            instances: BTreeMap::new(),
+            removed: BTreeMap::new(),
+            journal,
+            unsaved: BTreeMap::new(),
+            unsynced: false,
+        };
+        for record in records {
+            match record {
+                JournalRecord::Sandbox(id, spec) => {
+                    drop(state.insert(SavedInstance::from_legacy(id, &spec)))
+                }
+                JournalRecord::Instance(record) => drop(state.insert(*record)),
+                JournalRecord::Gone(id) => drop(state.instances.remove(&id)),
+                JournalRecord::Exec(id, exec) => state.load_exec(id, *exec),
+            }
+        }
+        if state.journal.is_of_earlier_boot() {
+            state.mark_execs_lost();
+            state.compact()?;
+        }
+        Ok(Self(Mutex::new(state)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, TableState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces an instance's record and returns the previous one. Blocking.
+    pub(super) fn save(&self, record: SavedInstance) -> Option<SavedInstance> {
+        let (mut state, id) = (self.lock(), record.id);
+        let needs_write = record.needs_write(state.instances.get(&id).map(|entry| &entry.record));
+        let before = state.insert(record);
+        if needs_write {
+            state.write(id);
+        }
+        before
+    }
+
+    /// Why the instance's record is not in the journal, if its last write failed.
+    pub(super) fn save_error(&self, id: InstanceId) -> Option<String> {
+        self.lock().unsaved.get(&id).cloned()
+    }
+
+    /// Removes an instance. Blocking.
+    pub(super) fn forget(&self, id: InstanceId) {
+        let mut state = self.lock();
+        if let Some(entry) = state
+            .instances
+            .remove(&id)
+            .filter(|entry| !entry.execs.is_empty())
+        {
+            state.removed.insert(id, (Instant::now(), entry));
+        }
+        state.write(id);
+    }
+
+    /// Retries failed writes and syncs the journal, since recovery removes files without a record.
+    pub(super) fn maintain(&self) {
+        let mut state = self.lock();
+        state
+            .removed
+            .retain(|_, (since, _)| since.elapsed() < REMOVED_RETENTION);
+        for id in Vec::from_iter(state.unsaved.keys().copied()) {
+            if !state.write(id) {
+                break;
+            }
+        }
+        if std::mem::take(&mut state.unsynced) {
+            let file = state.journal.file();
+            tokio::task::spawn_blocking(move || {
+                if let Err(e) = file.and_then(|file| file.sync_data()) {
+                    tracing::warn!(error = %e, "could not sync the instance records to disk");
+                }
+            });
+        }
+    }
+
+    pub(crate) fn get(&self, id: InstanceId) -> Option<SavedInstance> {
+        Some(self.lock().instances.get(&id)?.record.clone())
+    }
+
+    pub(crate) fn is_active(&self, id: InstanceId) -> bool {
+        self.lock()
+            .instances
+            .get(&id)
+            .is_some_and(|entry| entry.record.is_active())
+    }
+
+    /// Filters and maps all records, with the table locked.
+    pub(crate) fn select<T>(&self, pick: impl Fn(&SavedInstance) -> Option<T>) -> Vec<T> {
+        self.lock()
+            .instances
+            .values()
+            .filter_map(|entry| pick(&entry.record))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_record_is_read_and_survives_compaction() {
+        let (dir, id) = (tempfile::tempdir().unwrap(), InstanceId::new(1, 1));
+        let spec = prism_spec::parse_sandbox_wire(b"{}").unwrap();
+        let (mut journal, _) = Journal::open::<String>(&dir.path().join("journal")).unwrap();
+        journal
+            .add(&BTreeMap::from([("Sandbox", (id, &spec))]))
+            .unwrap();
+        for _ in 0..2 {
+            let table = InstanceTable::load(dir.path()).unwrap();
+            assert_eq!(table.get(id), Some(SavedInstance::from_legacy(id, &spec)));
+            table.lock().compact().unwrap();
+        }
+    }
+}

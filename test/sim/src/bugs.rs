@@ -73,6 +73,17 @@ bugs! {
     DifferenceMissed = "difference-missed",
     /// A failed sync is tried again instead of ending the server.
     SyncRetried = "sync-retried",
+    /// A restarted daemon treats the driver's runs as missing.
+    RunsNotAdopted = "runs-not-adopted",
+    /// The leader does not repeat its instance orders in a new session.
+    OrdersNotRepeated = "orders-not-repeated",
+}
+
+impl Bug {
+    /// Whether only a run with instances can find this bug.
+    pub const fn needs_instances(self) -> bool {
+        matches!(self, Self::RunsNotAdopted | Self::OrdersNotRepeated)
+    }
 }
 
 impl std::str::FromStr for Bug {

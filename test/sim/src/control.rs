@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use prism_controllers::{RETRY_DELAY, ReconcileQueue, reconcile};
 use prism_protocol::ToWorker;
 use prism_scheduler::NodeView;
 use prism_state::{
@@ -25,6 +26,8 @@ use crate::work;
 
 /// Proposals decided in one round.
 const ROUND: usize = 1024;
+/// Parents that controllers visit in one round. Lower than in production, so that some have to wait.
+const ROUND_PARENTS: usize = 1;
 /// How often leases are looked at, milliseconds.
 const LEASE_CHECK: u64 = 1_000;
 /// A node that has not been heard of for so long is `SUSPECT`.
@@ -68,6 +71,9 @@ pub struct Control {
     /// When nodes were last heard of in sessions that are over.
     pub heard: BTreeMap<NodeId, TimeMs>,
     queue: VecDeque<(Proposal, Origin)>,
+    reconcile_queue: ReconcileQueue,
+    /// The last controller wake-up for which a timer was set.
+    reconcile_timer: Option<TimeMs>,
     committing: Option<(u64, Round)>,
     ticket: u64,
     planned: bool,
@@ -161,6 +167,8 @@ impl Server {
             sim.sometimes("a leader took over");
         }
         let init = state.cluster().is_none();
+        let mut reconcile_queue = ReconcileQueue::default();
+        reconcile_queue.visit_all(&state);
         self.control = Some(Control {
             fence,
             state,
@@ -168,6 +176,8 @@ impl Server {
             serving: BTreeMap::new(),
             heard: BTreeMap::new(),
             queue: VecDeque::new(),
+            reconcile_queue,
+            reconcile_timer: None,
             committing: None,
             ticket: 0,
             planned: false,
@@ -281,6 +291,7 @@ impl Server {
             Ask::Cancel(id) => keyed(Command::CancelJob { id }, client, op),
             Ask::Pause(id, true) => keyed(Command::PauseJob { id }, client, op),
             Ask::Pause(id, false) => keyed(Command::ResumeJob { id }, client, op),
+            Ask::Instances(command) => keyed(*command, client, op),
             Ask::Read => return self.read(sim, client, op),
         };
         self.suggest(sim, proposal, Origin::Client(client, op));
@@ -405,6 +416,7 @@ impl Server {
         if control.state.next_timer().is_some_and(|t| t <= now) {
             control.command(sim, &mut round, Command::Tick, now);
         }
+        control.run_controllers(sim, &mut round, now);
         let views = control.views();
         let plan = prism_scheduler::plan(&control.state, &views, &Default::default());
         if !plan.is_empty() {
@@ -488,6 +500,7 @@ impl Server {
         self.resume_sessions(sim);
         self.answer_reads(sim);
         let now = self.leader_time(sim);
+        self.wake_controllers(sim, now);
         let Some(control) = &mut self.control else {
             return;
         };
@@ -499,6 +512,22 @@ impl Server {
             && wait < LEASE_CHECK
             && control.committing.is_none()
         {
+            self.timer(sim, wait + 1, Timer::Round);
+        }
+    }
+
+    /// Plans a round for the next controller visit, unless the lease check causes one sooner.
+    fn wake_controllers(&mut self, sim: &mut Sim, now: TimeMs) {
+        let Some(control) = &mut self.control else {
+            return;
+        };
+        let Some(at) = control.reconcile_queue.next_wake() else {
+            return;
+        };
+        let wait = at.since(now).0;
+        if wait == 0 {
+            self.poke(sim);
+        } else if wait < LEASE_CHECK && control.reconcile_timer.replace(at) != Some(at) {
             self.timer(sim, wait + 1, Timer::Round);
         }
     }
@@ -614,8 +643,29 @@ impl Control {
         }
     }
 
+    fn run_controllers(&mut self, sim: &mut Sim, round: &mut Round, now: TimeMs) {
+        for parent in self.reconcile_queue.take_due(now, ROUND_PARENTS) {
+            let reconciled = reconcile(&self.state, parent, now);
+            let mut wake_at = reconciled.wake_at;
+            for command in &reconciled.commands {
+                let Ok(decided) = prism_state::decide(&self.state, command, now) else {
+                    wake_at = Some(now.after(RETRY_DELAY));
+                    break;
+                };
+                if matches!(command, Command::RemoveWorkload { .. }) {
+                    sim.sometimes("a workload was removed");
+                }
+                self.take(round, decided.changes, decided.actions);
+            }
+            if let Some(time) = wake_at {
+                self.reconcile_queue.wake_at(parent, time);
+            }
+        }
+    }
+
     fn take(&mut self, round: &mut Round, changes: Vec<Change>, actions: Vec<Action>) {
         self.state.apply(&changes);
+        self.reconcile_queue.observe(&self.state, &changes);
         for change in &changes {
             if let Change::Job(record) = change
                 && record.state.is_final()

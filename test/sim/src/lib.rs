@@ -10,6 +10,7 @@ pub mod client;
 pub mod control;
 pub mod disk;
 pub mod faults;
+pub mod instances;
 pub mod invariants;
 pub mod log;
 pub mod message;

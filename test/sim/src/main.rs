@@ -11,8 +11,9 @@ use prism_sim::runner::{self, BUG_SEEDS};
 use prism_sim::world::{STEPS, run};
 use prism_sim::year;
 
-const USAGE: &str = "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts]
-       prism-sim --seed S [--bug NAME] [--trace]
+const USAGE: &str =
+    "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts] [--instances]
+       prism-sim --seed S [--bug NAME] [--trace] [--instances]
        prism-sim --bugs [--first S]
        prism-sim --year [--seeds N] [--first S] [--seed S] [--bugs]";
 
@@ -28,6 +29,7 @@ struct Wanted {
     year: bool,
     bug: Option<Bug>,
     counts: bool,
+    instances: bool,
 }
 
 fn main() -> ExitCode {
@@ -53,6 +55,7 @@ fn wanted() -> Result<Wanted> {
             "--trace" => wanted.trace = true,
             "--year" => wanted.year = true,
             "--bugs" => wanted.bugs = true,
+            "--instances" => wanted.instances = true,
             "--counts" => wanted.counts = true,
             "--help" => {
                 println!("{USAGE}");
@@ -88,8 +91,14 @@ fn carry_out(wanted: &Wanted) -> Result<()> {
         return Ok(());
     }
     if let Some(seed) = wanted.seed {
-        let outcome = run(seed, wanted.bug, wanted.steps, wanted.trace);
-        return match runner::failure(seed, wanted.bug, &outcome) {
+        let outcome = run(
+            seed,
+            wanted.instances,
+            wanted.bug,
+            wanted.steps,
+            wanted.trace,
+        );
+        return match runner::failure(seed, wanted.instances, wanted.bug, &outcome) {
             Some(failure) => bail!("{failure}"),
             None => Ok(()),
         };
@@ -100,7 +109,13 @@ fn carry_out(wanted: &Wanted) -> Result<()> {
     let until = wanted
         .minutes
         .map(|m| Instant::now() + Duration::from_secs_f64(m * 60.0));
-    let sum = runner::many(wanted.first, wanted.seeds, until, wanted.steps)?;
+    let sum = runner::many(
+        wanted.first,
+        wanted.seeds,
+        wanted.instances,
+        until,
+        wanted.steps,
+    )?;
     if wanted.counts {
         for (what, times) in &sum.seen {
             println!("{times:>9}  {what}");

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use prism_control::instance_resume::{HeldInstances, digest_items};
 use prism_protocol::resume::{Compared, Comparison, Holdings, Item, Phase, Summary, compare};
 use prism_protocol::{Hello, Holding, StopWhy, ToControl, ToWorker};
 use prism_state::{Command, Desired, DesiredJob, NodeFacts, Registration, State, TaskResult};
@@ -25,6 +26,7 @@ pub(crate) enum Step {
     Return,
     Lose,
     Start,
+    Instances,
     Reports,
 }
 
@@ -38,6 +40,8 @@ pub struct Serve {
     held: Held,
     pub(crate) step: Step,
     lost: Vec<TaskRef>,
+    /// Instance reports to commit before the session opens.
+    instance_reports: VecDeque<Command>,
     pub(crate) inbox: VecDeque<ToControl>,
     /// Reports whose answers are waited for, with what to acknowledge then.
     pub(crate) waiting: VecDeque<Vec<TaskRef>>,
@@ -50,6 +54,7 @@ struct Held {
     /// Those that run and that the state may not know to.
     started: Vec<(TaskRef, TimeMs)>,
     jobs: BTreeMap<JobId, u32>,
+    instances: HeldInstances,
     summed: bool,
 }
 
@@ -57,13 +62,14 @@ impl Held {
     fn summed(items: BTreeSet<Item>) -> Self {
         let mut held = Self {
             summed: true,
+            instances: HeldInstances::summed(&items, &[]),
             ..Self::default()
         };
         for item in items {
             match item {
                 Item::Task(task, phase) => _ = held.tasks.insert(task, phase),
                 Item::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
-                Item::Sandbox(..) => {}
+                Item::Instance(..) => {}
             }
         }
         held
@@ -77,6 +83,7 @@ impl Held {
         Self {
             started: hello.tasks.iter().filter_map(running).collect(),
             summed: false,
+            instances: HeldInstances::listed(&hello.instances),
             ..Self::summed(tasks.items().collect())
         }
     }
@@ -99,6 +106,7 @@ fn seen(state: &State, node: NodeId) -> Vec<Item> {
             false => Item::Task(task, Phase::Waiting),
         }));
     }
+    items.extend(digest_items(state, node));
     items
 }
 
@@ -181,6 +189,7 @@ impl Server {
             held: Held::default(),
             step: Step::Register,
             lost: Vec::new(),
+            instance_reports: VecDeque::new(),
             inbox: VecDeque::new(),
             waiting: VecDeque::new(),
         };
@@ -244,6 +253,14 @@ impl Server {
                 return self.suggest(sim, command.into(), Origin::Serve(conn));
             }
         }
+        if serve.step == Step::Start {
+            serve.step = Step::Instances;
+            serve.instance_reports = serve.held.instances.reports(&control.state, node).into();
+        }
+        if let Some(command) = serve.instance_reports.pop_front() {
+            sim.sometimes("an instance changed while its worker was away");
+            return self.suggest(sim, command.into(), Origin::Serve(conn));
+        }
         self.begin_session(sim, conn);
     }
 
@@ -264,6 +281,7 @@ impl Server {
         if let Ok(items) = settled {
             serve.held = Held {
                 started,
+                instances: HeldInstances::summed(&items, &answer.holdings.instances),
                 ..Held::summed(items)
             };
             serve.step = Step::Settle;
@@ -291,15 +309,18 @@ impl Server {
         if unwanted.clone().any(|(_, phase)| *phase == Phase::Running) {
             sim.sometimes("a worker came back with a superseded run");
         }
-        let sandboxes = Vec::new();
+        let instances = held.instances.unwanted(&control.state, node);
+        if !instances.is_empty() {
+            sim.sometimes("a worker came back with an unwanted instance");
+        }
         let message = match held.summed {
             true => ToWorker::Unwanted {
                 tasks: unwanted.map(|(task, _)| *task).collect(),
-                sandboxes,
+                instances,
             },
             false => ToWorker::Desired {
                 tasks: tasks.into_iter().collect(),
-                sandboxes,
+                instances: desired.instances.clone(),
             },
         };
         sim.stream(conn, false, Frame::Down(Box::new(message)));
@@ -322,7 +343,21 @@ impl Server {
             }
         }
         self.send_rest(sim, node, &held, &desired);
+        self.send_instance_orders(sim, node, &held.instances);
         self.read_reports(sim, conn);
+    }
+
+    fn send_instance_orders(&mut self, sim: &mut Sim, node: NodeId, held: &HeldInstances) {
+        let Some(control) = self.control.as_ref().filter(|_| sim.has_instances) else {
+            return;
+        };
+        let mut messages = held.messages(&control.state, node);
+        if sim.has(Bug::OrdersNotRepeated) {
+            messages.retain(|message| !matches!(message, ToWorker::Apply(_)));
+        }
+        for message in messages {
+            self.tell(sim, node, message);
+        }
     }
 
     /// What a worker needs to know besides.

@@ -17,6 +17,26 @@ pub const ENOUGH: u64 = 2_000;
 /// Tries in a hundred that have to succeed.
 const CARRIED_OUT: u64 = 30;
 
+/// One seed in this many gets a second run with instances. Their traffic shifts all later events, so
+/// adding them to the first run would change which seeds find the other bugs.
+const INSTANCES_EVERY: u64 = 12;
+
+/// Situations that must occur, each with the number of runs with instances that is enough for it.
+const INSTANCE_COVERAGE: &[(u64, &str)] = &[
+    (8, "a health check stopped an instance"),
+    (8, "a sandbox started again on its disk"),
+    (8, "a sandbox stayed stopped until the end"),
+    (8, "a workload was removed"),
+    (8, "an instance restarted after an exit"),
+    (8, "an instance was destroyed"),
+    (8, "an updated workload converged"),
+    (50, "a driver call failed"),
+    (50, "a restarted daemon adopted an instance"),
+    (50, "a worker came back with an unwanted instance"),
+    (50, "an instance changed while its worker was away"),
+    (50, "an instance restarted after a longer backoff"),
+];
+
 /// What has to happen in some run.
 const SOMETIMES: &[&str] = &[
     "a daemon was stuck",
@@ -69,6 +89,8 @@ const SOMETIMES: &[&str] = &[
 pub struct Sum {
     /// Seeds.
     pub seeds: u64,
+    /// Runs with sandboxes and workloads.
+    pub instance_runs: u64,
     /// Of them run twice.
     pub replayed: u64,
     /// Events.
@@ -88,10 +110,11 @@ impl std::fmt::Display for Sum {
         let seconds = self.took.as_secs_f64();
         write!(
             f,
-            "{} seeds in {seconds:.1} s ({:.0} a second), {} of them twice: {} events, {} requests carried out in {} tries, {} jobs; all invariants hold",
+            "{} seeds in {seconds:.1} s ({:.0} a second), {} of them twice, {} with instances: {} events, {} requests carried out in {} tries, {} jobs; all invariants hold",
             self.seeds,
             self.seeds as f64 / seconds.max(0.001),
             self.replayed,
+            self.instance_runs,
             self.steps,
             self.requests.0,
             self.requests.1,
@@ -101,20 +124,27 @@ impl std::fmt::Display for Sum {
 }
 
 /// What a failed run is told as.
-pub fn failure(seed: u64, bug: Option<Bug>, outcome: &Outcome) -> Option<String> {
+pub fn failure(seed: u64, instances: bool, bug: Option<Bug>, outcome: &Outcome) -> Option<String> {
     let violation = outcome.violation.as_ref()?;
+    let mode = if instances { " --instances" } else { "" };
     let planted = bug.map_or(String::new(), |b| format!(" --bug {}", b.name()));
     Some(format!(
-        "seed {seed} breaks {}: {}\nthe last of what happened:\n{}replay it: cargo run --release -p prism-sim -- --seed {seed}{planted} --trace",
+        "seed {seed} breaks {}: {}\nthe last of what happened:\n{}replay it: cargo run --release -p prism-sim -- --seed {seed}{mode}{planted} --trace",
         violation.invariant, violation.what, outcome.trace
     ))
 }
 
-/// Runs seeds until there are enough of them or the time is over.
+/// Runs seeds until there are enough of them or the time is over. With `only_instances`, every run has instances.
 ///
 /// # Errors
 /// When something does not hold, with all that is needed to replay it.
-pub fn many(first: u64, seeds: u64, until: Option<Instant>, steps: u64) -> Result<Sum> {
+pub fn many(
+    first: u64,
+    seeds: u64,
+    only_instances: bool,
+    until: Option<Instant>,
+    steps: u64,
+) -> Result<Sum> {
     let started = Instant::now();
     let mut sum = Sum::default();
     let mut seed = first;
@@ -126,37 +156,52 @@ pub fn many(first: u64, seeds: u64, until: Option<Instant>, steps: u64) -> Resul
         if over {
             break;
         }
-        let outcome = run(seed, None, steps, false);
-        if let Some(failure) = failure(seed, None, &outcome) {
-            bail!("{failure}");
+        if !only_instances {
+            add_run(&mut sum, seed, false, steps)?;
         }
-        if seed.is_multiple_of(REPLAYED) {
-            sum.replayed += 1;
-            let again = run(seed, None, steps, false);
-            if again.fingerprint != outcome.fingerprint {
-                bail!("seed {seed} does not replay: two runs of it differ");
-            }
-        }
-        let (done, tries) = outcome.requests;
-        if outcome.jobs == 0 || done == 0 {
-            bail!(
-                "seed {seed}: only {done} requests were carried out in {tries} tries, and {} jobs: the run shows nothing",
-                outcome.jobs
-            );
+        if only_instances || seed.is_multiple_of(INSTANCES_EVERY) {
+            add_run(&mut sum, seed, true, steps)?;
         }
         sum.seeds += 1;
-        sum.steps += outcome.steps;
-        sum.jobs += outcome.jobs as u64;
-        sum.requests.0 += outcome.requests.0;
-        sum.requests.1 += outcome.requests.1;
-        for (what, times) in outcome.seen {
-            *sum.seen.entry(what).or_default() += times;
-        }
         seed += 1;
     }
     sum.took = started.elapsed();
     judge(&sum)?;
     Ok(sum)
+}
+
+fn add_run(sum: &mut Sum, seed: u64, instances: bool, steps: u64) -> Result<()> {
+    let outcome = run(seed, instances, None, steps, false);
+    if let Some(failure) = failure(seed, instances, None, &outcome) {
+        bail!("{failure}");
+    }
+    let replays = match instances {
+        true => sum.instance_runs.is_multiple_of(REPLAYED),
+        false => seed.is_multiple_of(REPLAYED),
+    };
+    if replays {
+        sum.replayed += 1;
+        let again = run(seed, instances, None, steps, false);
+        if again.fingerprint != outcome.fingerprint {
+            bail!("seed {seed} does not replay: two runs of it differ");
+        }
+    }
+    let (done, tries) = outcome.requests;
+    if outcome.jobs == 0 || done == 0 {
+        bail!(
+            "seed {seed}: only {done} requests were carried out in {tries} tries, and {} jobs: the run shows nothing",
+            outcome.jobs
+        );
+    }
+    sum.instance_runs += u64::from(instances);
+    sum.steps += outcome.steps;
+    sum.jobs += outcome.jobs as u64;
+    sum.requests.0 += outcome.requests.0;
+    sum.requests.1 += outcome.requests.1;
+    for (what, times) in outcome.seen {
+        *sum.seen.entry(what).or_default() += times;
+    }
+    Ok(())
 }
 
 /// Whether the runs did enough to mean anything.
@@ -165,11 +210,12 @@ fn judge(sum: &Sum) -> Result<()> {
         let (done, all) = sum.requests;
         bail!("only {done} requests were carried out in {all} tries: such runs show nothing");
     }
-    if sum.seeds < ENOUGH {
-        return Ok(());
-    }
     let never: Vec<&str> = {
-        let all = SOMETIMES.iter().copied();
+        let jobs = SOMETIMES.iter().copied().filter(|_| sum.seeds >= ENOUGH);
+        let instances = INSTANCE_COVERAGE
+            .iter()
+            .filter(|(runs, _)| sum.instance_runs >= *runs);
+        let all = jobs.chain(instances.map(|(_, what)| *what));
         all.filter(|what| !sum.seen.contains_key(what)).collect()
     };
     if !never.is_empty() {
@@ -185,7 +231,7 @@ fn judge(sum: &Sum) -> Result<()> {
 /// The seed that finds a planted fault, and the invariant that it breaks.
 pub fn find(bug: Bug, first: u64) -> Option<(u64, String)> {
     (first..first + BUG_SEEDS).find_map(|seed| {
-        let violation = run(seed, Some(bug), STEPS, false).violation?;
+        let violation = run(seed, false, Some(bug), STEPS, false).violation?;
         Some((seed, format!("{}: {}", violation.invariant, violation.what)))
     })
 }

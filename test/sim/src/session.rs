@@ -1,13 +1,14 @@
 //! Models the server side of a worker session (`crates/plane/control/src/session.rs` and `act.rs`). After resumption
 //! (`resume.rs`), reports become proposals and decisions are sent to the worker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use prism_control::instance_resume::instance_orders;
 use prism_protocol::{AssignedTask, JobBundle, StopWhy, ToControl, ToWorker};
 use prism_scheduler::NodeView;
 use prism_state::{Action, Command, Reply, TaskResult};
 use prism_types::{
-    JobId, NodeId, NodeState, Reason, Rejection, StopCause, TaskRef, TaskState, TimeMs,
+    InstanceId, JobId, NodeId, NodeState, Reason, Rejection, StopCause, TaskRef, TaskState, TimeMs,
 };
 
 use crate::bugs::Bug;
@@ -143,6 +144,9 @@ impl Server {
             ToControl::Renew { sent } => return self.on_renew(sim, conn, node, sent),
             ToControl::Started(tasks) => (Vec::new(), Command::Started { node, tasks }),
             ToControl::Returned(tasks) => (Vec::new(), Command::Recalled { node, tasks }),
+            ToControl::Status { id, status } => {
+                (Vec::new(), Command::InstanceReport { node, id, status })
+            }
             ToControl::Finished(outcomes) => {
                 let tasks: Vec<TaskRef> = outcomes.iter().map(|o| o.task).collect();
                 if let Some(session) = self.session(node) {
@@ -160,8 +164,7 @@ impl Server {
             ToControl::Hello(_)
             | ToControl::LogsHeld(_)
             | ToControl::Progress(_)
-            | ToControl::Want(..)
-            | ToControl::Sandbox { .. } => return,
+            | ToControl::Want(..) => return,
         };
         let Some(control) = &mut self.control else {
             return;
@@ -286,6 +289,7 @@ impl Server {
 
     /// What follows from a round once it is durable.
     pub fn act(&mut self, sim: &mut Sim, actions: Vec<Action>) {
+        let mut orders: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
         for action in actions {
             match action {
                 Action::Assign {
@@ -329,11 +333,16 @@ impl Server {
                     self.tell(sim, node, ToWorker::Stop { tasks, why });
                 }
                 Action::Recall { node, job } => self.tell(sim, node, ToWorker::Recall(job)),
-                Action::RemoveLogs { .. }
-                | Action::StartSandbox { .. }
-                | Action::StopSandbox { .. }
-                | Action::HaltSandbox { .. } => {}
+                Action::RemoveLogs { .. } => {}
+                Action::ApplyInstance { node, id } => orders.entry(node).or_default().push(id),
             }
+        }
+        for (node, ids) in orders {
+            let Some(control) = &self.control else {
+                return;
+            };
+            let message = ToWorker::Apply(instance_orders(&control.state, &ids));
+            self.tell(sim, node, message);
         }
     }
 

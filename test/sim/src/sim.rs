@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use prism_state::Command;
 use prism_types::{JobId, TaskRef};
 
 use crate::bugs::Bug;
 use crate::faults::Act;
+use crate::instances::NodeStep;
 use crate::invariants::{Held, Truth};
 use crate::log::{ServerId, Write};
 use crate::net::{Conn, Net};
@@ -51,6 +53,8 @@ pub enum Ask {
     Cancel(JobId),
     /// Place nothing more of a job, or go on.
     Pause(JobId, bool),
+    /// Change a sandbox or a workload.
+    Instances(Box<Command>),
     /// Look at the jobs.
     Read,
 }
@@ -146,6 +150,8 @@ pub enum Timer {
     Lease(TaskRef, u64),
     /// The supervisor has written down the end of a run.
     Journaled(TaskRef, u64),
+    /// The daemon continues its work on instances.
+    Instances(Box<NodeStep>),
     /// The daemon starts.
     Daemon,
     /// A client does the next thing.
@@ -173,6 +179,8 @@ pub enum Event {
     Draw,
     /// The members are looked after.
     Operator,
+    /// The next request or fault for instances is drawn.
+    InstanceActivity,
 }
 
 #[derive(Debug)]
@@ -216,6 +224,10 @@ pub struct Sim {
     queue: BinaryHeap<Reverse<Planned>>,
     /// Randomness.
     pub rng: Rng,
+    /// Whether the run has sandboxes and workloads besides jobs.
+    pub has_instances: bool,
+    /// A separate stream for the requests, faults and delays of instances.
+    pub instance_rng: Rng,
     /// What the seed made.
     pub setup: Setup,
     /// The planted fault.
@@ -253,6 +265,8 @@ impl Sim {
             queue: BinaryHeap::new(),
             net: Net::new(&setup, &mut rng),
             rng,
+            has_instances: false,
+            instance_rng: Rng::new(!seed),
             setup,
             bug,
             conns: BTreeMap::new(),
@@ -312,7 +326,7 @@ impl Sim {
                 let conn = self.conns.get(conn)?;
                 Some(if *server { conn.server } else { conn.worker })
             }
-            Event::Fault(_) | Event::Draw | Event::Operator => None,
+            Event::Fault(_) | Event::Draw | Event::Operator | Event::InstanceActivity => None,
         }
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use prism_driver_kit::FakeHost;
 use prism_spec::JobSpec;
 use prism_types::{ExitStatus, Millis, Resources, RunReport, StopCause, TaskRef, TimeMs};
 
@@ -274,6 +275,7 @@ impl Worker {
             [u64::from(self.no), self.runs.len() as u64, 0],
         );
         sim.sometimes("a supervisor died");
+        self.change_host(sim, FakeHost::crash_runtime);
         self.runs.retain(|_, run| run.begun);
         sim.truth.singles.lost(self.no);
         let now = self.wall(sim);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use prism_lifecycle::Input;
 use prism_protocol::resume::{Holdings, Told};
 use prism_protocol::{
     Hello, Holding, NodeFacts, Resume, StopWhy, TaskOutcome, ToControl, ToWorker,
@@ -14,6 +15,7 @@ use prism_types::{
 };
 
 use crate::bugs::Bug;
+use crate::instances::{InstanceNode, KINDS};
 use crate::net::Frame;
 use crate::queue::Queue;
 use crate::rng::mix;
@@ -55,6 +57,8 @@ pub struct Worker {
     pub clock: Clock,
     /// Its supervisor's table.
     pub runs: Runs,
+    /// Its sandboxes and workload instances.
+    pub instances: InstanceNode,
     /// Its session.
     pub conn: Option<u64>,
     /// Where to dial next.
@@ -92,6 +96,7 @@ impl Worker {
             boot: 1,
             clock,
             runs: Runs::new(),
+            instances: InstanceNode::default(),
             conn: None,
             target: None,
             stuck_until: 0,
@@ -130,6 +135,7 @@ impl Worker {
         self.life += 1;
         self.wait = SOON;
         self.forgets = sim.has(Bug::WorkerForgets) && self.life > 1;
+        self.recover_instances(sim);
         let wait = sim.rng.within(10, 300);
         self.timer(sim, wait, Timer::Dial);
         self.timer(sim, wait, Timer::Heartbeat);
@@ -170,6 +176,7 @@ impl Worker {
         self.on = false;
         self.boot += 1;
         self.runs.clear();
+        self.instances.host.reboot();
         sim.truth.singles.lost(self.no);
         sim.sometimes("a worker's machine lost power");
     }
@@ -190,6 +197,7 @@ impl Worker {
             return;
         }
         self.conn = None;
+        self.step_instances(sim, Input::SessionClosed);
         if sim.now > self.since + GOOD {
             self.wait = SOON;
         }
@@ -213,13 +221,22 @@ impl Worker {
     fn opening(&mut self, sim: &mut Sim) -> ToControl {
         (self.open, self.told) = (false, None);
         let mut hello = self.hello();
+        if sim.has_instances {
+            hello.offers.kinds = KINDS.map(str::to_owned).into();
+        }
+        self.step_instances(sim, Input::SessionOpened);
+        let instances = self.instances.manager.holdings();
         if sim.rng.permille(200) {
+            let started = instances
+                .into_iter()
+                .filter_map(|(id, status)| Some((id, status?)));
+            hello.instances = started.collect();
             return ToControl::Hello(Box::new(hello));
         }
         let lanes = |job: &JobId| (*job, self.queue.lanes(*job));
         let holdings = Holdings {
             tasks: std::mem::take(&mut hello.tasks),
-            sandboxes: Vec::new(),
+            instances,
             jobs: self.jobs.keys().map(lanes).collect(),
         };
         let nonce = u128::from(sim.rng.draw()) << 64 | u128::from(sim.rng.draw());
@@ -260,7 +277,7 @@ impl Worker {
                 ..NodeFacts::default()
             },
             tasks,
-            sandboxes: Vec::new(),
+            instances: Vec::new(),
         }
     }
 
@@ -323,6 +340,9 @@ impl Worker {
         let Some(conn) = self.conn.filter(|_| free) else {
             return;
         };
+        for report in self.instances.reports.drain(..) {
+            sim.stream(conn, true, Frame::Up(Box::new(report)));
+        }
         if !self.started.is_empty() {
             let started = std::mem::take(&mut self.started).into_iter().collect();
             sim.stream(conn, true, Frame::Up(Box::new(ToControl::Started(started))));
@@ -397,7 +417,8 @@ impl Worker {
     /// The control plane says something.
     pub fn on_order(&mut self, sim: &mut Sim, order: ToWorker) {
         match order {
-            ToWorker::Desired { tasks, .. } => {
+            ToWorker::Desired { tasks, instances } => {
+                self.step_instances(sim, Input::Wanted(instances.into_iter().collect()));
                 self.told = None;
                 self.on_desired(sim, &tasks.into_iter().collect());
             }
@@ -410,8 +431,12 @@ impl Worker {
                 }
                 _ => self.hang_up(sim),
             },
-            ToWorker::Unwanted { tasks, .. } => match self.told.take() {
-                Some(told) => self.on_desired(sim, &told.keep(&tasks, &[]).0),
+            ToWorker::Unwanted { tasks, instances } => match self.told.take() {
+                Some(told) => {
+                    let (tasks, instances) = told.keep(&tasks, &instances);
+                    self.step_instances(sim, Input::Wanted(instances));
+                    self.on_desired(sim, &tasks);
+                }
                 None => self.hang_up(sim),
             },
             ToWorker::Job(bundle) => {
@@ -445,12 +470,13 @@ impl Worker {
                 }
             }
             ToWorker::Renewed { sent } => self.on_renewed(sim, sent),
-            ToWorker::SandboxStart(_)
-            | ToWorker::SandboxStop(_)
-            | ToWorker::SandboxHalt(_)
-            | ToWorker::SandboxesKept(_)
-            | ToWorker::Given(..)
-            | ToWorker::LogOwners(_) => {}
+            ToWorker::Apply(orders) => {
+                for order in orders {
+                    self.step_instances(sim, Input::Order(order));
+                }
+            }
+            ToWorker::InstancesKept(kept) => self.step_instances(sim, Input::Kept(kept)),
+            ToWorker::Given(..) | ToWorker::LogOwners(_) => {}
         }
         self.tell(sim);
         self.start_tasks(sim);

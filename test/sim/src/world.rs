@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::disk::Disk;
 use crate::faults::{Act, clock};
 use crate::invariants::everything_converges::Left;
+use crate::invariants::{Held, instances_converge};
 use crate::log::Config;
 use crate::net::{Frame, SIGN, SILENCE};
 use crate::server::{Server, Written};
@@ -60,9 +61,9 @@ pub struct World {
     conns: u64,
 }
 
-/// Runs a seed.
-pub fn run(seed: u64, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
-    let mut world = World::new(seed, bug, loud);
+/// Runs a seed. `instances` adds sandboxes and workloads to its jobs.
+pub fn run(seed: u64, instances: bool, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
+    let mut world = World::new(seed, instances, bug, loud);
     let taken = world.run(steps);
     let requests = world
         .clients
@@ -81,9 +82,15 @@ pub fn run(seed: u64, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
 }
 
 impl World {
-    fn new(seed: u64, bug: Option<Bug>, loud: bool) -> Self {
+    fn new(seed: u64, instances: bool, bug: Option<Bug>, loud: bool) -> Self {
         let mut sim = Sim::new(seed, bug, 60);
         sim.loud = loud;
+        if instances || bug.is_some_and(Bug::needs_instances) {
+            sim.has_instances = true;
+            // The handshake has up to three more messages.
+            sim.setup.outbox += 3;
+            sim.at(2_000, Event::InstanceActivity);
+        }
         let setup = sim.setup.clone();
         if loud {
             println!("{setup:?}");
@@ -136,13 +143,15 @@ impl World {
                     self.look_for_ghosts();
                 }
                 let left = self.left();
-                if left.is_nothing() {
+                if left.is_nothing() && self.check_instances().is_ok() {
                     self.at_the_end();
                     return step;
                 }
                 if self.sim.now > heal + CONVERGES {
                     let held = left.holds(CONVERGES, &self.first_unfinished());
                     self.sim.check("everything_converges", held);
+                    let held = self.check_instances();
+                    self.sim.check("instances_converge", held);
                 }
             }
         }
@@ -160,6 +169,7 @@ impl World {
             Event::Fault(act) => self.act(act),
             Event::Draw => self.draw(),
             Event::Operator => self.operate(),
+            Event::InstanceActivity => self.on_instance_activity(),
         }
     }
 
@@ -319,6 +329,7 @@ impl World {
                 );
             }
             Timer::Heartbeat => worker.on_heartbeat(sim),
+            Timer::Instances(step) => worker.on_instance_step(sim, *step),
             Timer::Dial => self.dial(no),
             Timer::Sign(conn) if self.sign(conn, false) => {
                 self.workers[no as usize].on_hang_up(&mut self.sim, conn);
@@ -396,6 +407,12 @@ impl World {
         }
         self.sim.timer(who, life, LOOK, Timer::Sign(conn));
         false
+    }
+
+    fn check_instances(&self) -> Held {
+        let leaders = self.servers.iter().filter(|s| s.up && s.raft.leads());
+        let control = leaders.filter_map(|s| s.control.as_ref()).next();
+        instances_converge::holds(&control.ok_or("there is no leader")?.state, &self.workers)
     }
 
     fn first_unfinished(&self) -> String {
@@ -476,6 +493,12 @@ impl World {
             return;
         };
         let state = &control.state;
+        if state.workloads().any(|w| w.revision > 1 && w.replicas > 0) {
+            self.sim.sometimes("an updated workload converged");
+        }
+        if state.sandboxes().any(|s| s.is_parked()) {
+            self.sim.sometimes("a sandbox stayed stopped until the end");
+        }
         let truth = &self.sim.truth;
         let held = [
             (

@@ -66,6 +66,7 @@ impl TestRun {
             ) => Suite::Cluster,
             ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
             ("prism-image" | "prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
+            ("prism-driver-native", _) => Suite::Sandbox,
             _ => Suite::Unit,
         }
     }

@@ -32,6 +32,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ),
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-driver", &["prism-runtime"]),
+    ("prism-driver-kit", &["prism-driver"]),
     ("prism-store-kit", &["prism-store"]),
     ("prism-image", &["prism-sys", "prism-faults"]),
     (

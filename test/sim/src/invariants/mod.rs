@@ -1,19 +1,23 @@
 //! The invariants, one per file. Each tracks events independently of Prism's state and describes any violation.
 
 pub mod a_comparison_adds_up;
+pub mod a_daemon_restart_restarts_no_instance;
 pub mod a_deposed_leader_writes_nothing;
 pub mod a_key_is_answered_once;
 pub mod a_lease_is_its_sessions_own;
 pub mod a_retry_waits_no_longer_than_it_may;
+pub mod a_stopped_instance_keeps_its_disk;
 pub mod a_task_has_one_result;
 pub mod a_term_has_one_leader;
 pub mod an_attempt_has_one_outcome;
 pub mod committed_entries_never_change;
 pub mod everything_converges;
+pub mod instances_converge;
 pub mod no_node_is_overcommitted;
 pub mod nothing_runs_unwanted;
 pub mod reads_and_watches_never_go_back;
 pub mod replicas_agree;
+pub mod restarts_respect_backoff;
 pub mod single_runs_never_overlap;
 pub mod the_state_is_what_the_store_holds;
 pub mod what_is_recorded_never_runs_again;

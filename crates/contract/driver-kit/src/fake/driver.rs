@@ -1,0 +1,162 @@
+//! Implements [`Driver`] on a [`FakeHost`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+
+use prism_driver::{
+    Driver, DriverError, DriverFuture, DriverResult, EventSink, Fingerprint, ObservedRun,
+    StagedInstance, Usage,
+};
+use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::{ExitStatus, InstanceId, Millis, StopCause};
+
+use super::state::HostState;
+use crate::{DriverCall, FakeHost, TestProgram};
+
+const SIGKILL: ExitStatus = ExitStatus::Signal(9);
+const SIGTERM: ExitStatus = ExitStatus::Signal(15);
+
+/// A deterministic driver without optional facets. Each call takes effect and sends its events on
+/// the first poll, so a stop never waits for its grace period.
+#[derive(Debug)]
+pub struct FakeDriver {
+    host: FakeHost,
+    kinds: Vec<String>,
+}
+
+impl FakeDriver {
+    /// A driver that offers `kinds`. To simulate a daemon restart, create another on the same host.
+    pub fn new(host: &FakeHost, kinds: &[&str]) -> Self {
+        Self {
+            host: host.clone(),
+            kinds: kinds.iter().map(|kind| (*kind).to_owned()).collect(),
+        }
+    }
+
+    fn on_host<'a, T: 'a>(
+        &'a self,
+        work: impl FnOnce(&mut HostState) -> DriverResult<T> + Send + 'a,
+    ) -> DriverFuture<'a, T> {
+        Box::pin(async move { work(&mut self.host.state()) })
+    }
+
+    fn unless_failing<'a, T: 'a>(
+        &'a self,
+        call: DriverCall,
+        work: impl FnOnce(&mut HostState) -> DriverResult<T> + Send + 'a,
+    ) -> DriverFuture<'a, T> {
+        self.on_host(move |host| {
+            if host.failures.remove(&call) {
+                return Err(DriverError::Unavailable(format!(
+                    "injected failure of {call:?}"
+                )));
+            }
+            work(host)
+        })
+    }
+}
+
+impl Driver for FakeDriver {
+    fn kinds(&self) -> Vec<String> {
+        self.kinds.clone()
+    }
+
+    fn fingerprint(&self) -> DriverFuture<'_, Fingerprint> {
+        let kinds = BTreeSet::from_iter(self.kinds());
+        Box::pin(async move { Ok(Fingerprint { kinds }) })
+    }
+
+    fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>> {
+        self.on_host(move |host| {
+            host.sink = Some(events);
+            // A real driver keeps prepared runs only in memory.
+            host.prepared.clear();
+            Ok(host
+                .runs
+                .iter()
+                .map(|(id, run)| (*id, run.observed.clone()))
+                .collect())
+        })
+    }
+
+    fn remove_leftovers(&self, keep: BTreeSet<InstanceId>) -> DriverFuture<'_, ()> {
+        self.on_host(move |host| {
+            host.disks.retain(|id, _| keep.contains(id));
+            Ok(())
+        })
+    }
+
+    fn prepare<'a>(
+        &'a self,
+        id: InstanceId,
+        spec: &'a InstanceSpec,
+        staged: &'a StagedInstance,
+    ) -> DriverFuture<'a, Option<ImageRef>> {
+        self.unless_failing(DriverCall::Prepare, move |host| {
+            host.prepare(id, spec, staged).map(|()| None)
+        })
+    }
+
+    fn start(&self, id: InstanceId, _generation: u64) -> DriverFuture<'_, ()> {
+        self.unless_failing(DriverCall::Start, move |host| host.start(id))
+    }
+
+    fn stop(&self, id: InstanceId, _grace: Millis) -> DriverFuture<'_, ()> {
+        self.unless_failing(DriverCall::Stop, move |host| {
+            let exit = match host.running(id).map(|run| run.program) {
+                Some(TestProgram::IgnoreStop) => SIGKILL,
+                _ => SIGTERM,
+            };
+            host.finish(id, exit, StopCause::Requested);
+            Ok(())
+        })
+    }
+
+    fn release(&self, id: InstanceId) -> DriverFuture<'_, ()> {
+        self.unless_failing(DriverCall::Release, move |host| host.release(id))
+    }
+
+    fn destroy(&self, id: InstanceId) -> DriverFuture<'_, ()> {
+        self.unless_failing(DriverCall::Destroy, move |host| {
+            host.release(id)?;
+            host.disks.remove(&id);
+            Ok(())
+        })
+    }
+
+    fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {
+        self.on_host(move |host| match host.running(id) {
+            Some(_) => Ok(Usage {
+                cpu_us: 1_000,
+                memory: 1 << 20,
+                pids: 1,
+            }),
+            None => Err(DriverError::NotFound(format!(
+                "instance {id} is not running"
+            ))),
+        })
+    }
+
+    fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
+        self.on_host(move |host| {
+            let listens = host
+                .running(id)
+                .is_some_and(|run| run.healthy && run.program == TestProgram::Greet);
+            if !listens || port != TestProgram::PORT {
+                return Err(DriverError::NotFound(format!(
+                    "port {port} of instance {id} is closed"
+                )));
+            }
+            greeting_socket().map_err(|e| DriverError::Unavailable(e.to_string()))
+        })
+    }
+}
+
+fn greeting_socket() -> io::Result<OwnedFd> {
+    let (client, mut server) = UnixStream::pair()?;
+    server.write_all(TestProgram::GREETING.as_bytes())?;
+    client.set_nonblocking(true)?;
+    Ok(client.into())
+}

@@ -207,7 +207,7 @@ mod tests {
         let (code, state) = sibling(|| {
             let me = i32::try_from(std::process::id()).unwrap();
             process::kill(me, libc::SIGKILL).unwrap();
-            Err(String::new())
+            Err(String::new().into())
         });
         assert_eq!((code, state), (Some(1), State::Preparing));
     }
